@@ -18,12 +18,14 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/dbtest"
 )
 
-func openNode(t *testing.T, parts Parts, change func(*Config)) *Node {
+// openNode creates a node that does not run. The tests of this package cannot import nodetest.
+func openNode(t testing.TB, parts Parts, change func(*Config)) *Node {
 	t.Helper()
 	cfg := Default()
-	cfg.Listen, cfg.Gossip, cfg.DataDir, cfg.Workers = "127.0.0.1:0", "", t.TempDir(), 0
+	cfg.Listen, cfg.Gossip, cfg.DataDir, cfg.Workers = "127.0.0.1:0", "", dbtest.Dir(t), 0
 	if change != nil {
 		change(&cfg)
 	}

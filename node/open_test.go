@@ -54,14 +54,7 @@ func TestConfig_is_closed_beyond_loopback(t *testing.T) {
 
 func TestInsecure_warns(t *testing.T) {
 	log := &strings.Builder{}
-	cfg := Default()
-	cfg.Listen, cfg.DataDir, cfg.Workers, cfg.Insecure = "0.0.0.0:0", t.TempDir(), 0, true
-	n, err := New(cfg, Parts{Log: slog.New(slog.NewTextHandler(log, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.store.Close()
-	defer n.listener.Close()
+	openNode(t, Parts{Log: slog.New(slog.NewTextHandler(log, nil))}, func(c *Config) { c.Listen, c.Insecure = "0.0.0.0:0", true })
 	if !strings.Contains(log.String(), "insecure: anyone who can reach this node can submit") || !strings.Contains(log.String(), "--listen 0.0.0.0:0") {
 		t.Errorf("the log says %q", log)
 	}

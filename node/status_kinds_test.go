@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -43,14 +42,10 @@ type loadedNode struct {
 }
 
 func newLoadedNode(tb testing.TB, load kindsLoad, kinds int) *loadedNode {
-	cfg := Default()
-	cfg.Listen, cfg.Gossip, cfg.DataDir, cfg.Workers = "127.0.0.1:0", "127.0.0.1:0", tb.TempDir(), 0
 	n := &loadedNode{tb: tb}
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	now := func() time.Time { return start.Add(time.Duration(n.elapsed.Load())) }
-	var err error
-	n.Node, err = New(cfg, Parts{Now: now, StoreDSN: "&_pragma=synchronous(OFF)", Log: slog.New(slog.DiscardHandler)})
-	jobstest.Check(n.tb, err)
+	n.Node = openNode(tb, Parts{Now: now, StoreDSN: "&_pragma=synchronous(OFF)"}, func(c *Config) { c.Gossip = "127.0.0.1:0" })
 	tb.Cleanup(func() { jobstest.Check(n.tb, n.Run(tb.Context())) }) // the context is done, so Run only shuts down
 
 	for w, owner := range load.workers {
@@ -68,7 +63,7 @@ func newLoadedNode(tb testing.TB, load kindsLoad, kinds int) *loadedNode {
 		n.submitToEachKind(owner, kinds)
 	}
 	n.elapsed.Add(int64(time.Second))
-	_, err = n.queue.Cancel(tb.Context(), first, false, jobs.AckDefault)
+	_, err := n.queue.Cancel(tb.Context(), first, false, jobs.AckDefault)
 	jobstest.Check(n.tb, err)
 	return n
 }

@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/node"
+	"workmanager/node/nodetest"
 	"workmanager/web"
 	"workmanager/web/api"
 	"workmanager/web/upload"
@@ -66,16 +67,7 @@ var validBodies = map[string]string{
 // TestDisconnect_isNoError disconnects from every route before, within and after the body.
 func TestDisconnect_isNoError(t *testing.T) {
 	log := &jobstest.Buffer{}
-	cfg := node.Default()
-	cfg.DataDir, cfg.Listen, cfg.Workers = t.TempDir(), "127.0.0.1:0", 0
-	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
-	defer func() { stop(); <-done }()
+	n := nodetest.Start(t, node.Parts{Log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	s := serve(t, n.Handler())
 	queries := map[string]string{"iterations": "5", "top": "10", "run": "r", "wait": "5s", "details": "true"}
 

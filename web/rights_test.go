@@ -22,9 +22,9 @@ import (
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
-	"workmanager/jobs/store/dbtest"
 	"workmanager/node"
 	"workmanager/node/keys"
+	"workmanager/node/nodetest"
 	peersync "workmanager/sync"
 	"workmanager/web"
 	"workmanager/web/client"
@@ -194,27 +194,12 @@ func startClosed(t testing.TB, change ...func(*node.Config)) *closed {
 	t.Helper()
 	c := &closed{log: &jobstest.Buffer{}, clock: &clock{}}
 	c.dir, c.made = makeKeys(t, keys.NodeTTL, time.Now().Add(-24*time.Hour))
-	cfg := node.Default()
-	cfg.DataDir, cfg.Listen, cfg.Workers = dbtest.Dir(t), "127.0.0.1:0", 0
-	cfg.Keys = keys.Files{Dir: filepath.Join(c.dir, "a")}
-	cfg.Limits.Tries = 0 // tests show very many tokens that are not known
-	for _, f := range change {
-		f(&cfg)
+	log := slog.New(slog.NewTextHandler(c.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	defaults := func(cfg *node.Config) {
+		cfg.Keys = keys.Files{Dir: filepath.Join(c.dir, "a")}
+		cfg.Limits.Tries = 0 // tests show very many tokens that are not known
 	}
-	n, err := node.New(cfg, node.Parts{Now: c.clock.now, Log: slog.New(slog.NewTextHandler(c.log, &slog.HandlerOptions{Level: slog.LevelDebug}))})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.addr = n.Addr()
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Errorf("node: %v", err)
-		}
-	})
+	c.addr = nodetest.Start(t, node.Parts{Now: c.clock.now, Log: log}, append([]func(*node.Config){defaults}, change...)...).Addr()
 	return c
 }
 

@@ -17,8 +17,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
-	"workmanager/jobs/store/dbtest"
 	"workmanager/node"
+	"workmanager/node/nodetest"
 	"workmanager/web"
 	"workmanager/web/api"
 	"workmanager/web/auth"
@@ -42,29 +42,10 @@ func startNode(t testing.TB, change ...func(*node.Config)) *service {
 // startBare is startNode with another wrapper around the API.
 func startBare(t testing.TB, wrap func(http.Handler) http.Handler, change ...func(*node.Config)) *service {
 	t.Helper()
-	cfg := node.Default()
-	cfg.DataDir, cfg.Listen, cfg.Workers = dbtest.Dir(t), jobstest.ReserveAddr(t), 1
-	for _, f := range change {
-		f(&cfg)
-	}
-	n, err := node.New(cfg, node.Parts{Log: testLog(t)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
-	var once sync.Once
-	s := &service{t: t, node: n, Server: serve(t, wrap(n.Handler()))}
-	s.stop = func() {
-		once.Do(func() {
-			cancel()
-			if err := <-done; err != nil {
-				t.Errorf("node: %v", err)
-			}
-		})
-	}
-	t.Cleanup(s.stop)
+	defaults := func(cfg *node.Config) { cfg.Listen, cfg.Workers = jobstest.ReserveAddr(t), 1 }
+	n := nodetest.Start(t, node.Parts{Log: testLog(t)}, append([]func(*node.Config){defaults}, change...)...)
+	s := &service{t: t, node: n.Node, stop: n.Stop, Server: serve(t, wrap(n.Handler()))}
+	t.Cleanup(s.stop) // before the server closes, which waits for long polls
 	return s
 }
 

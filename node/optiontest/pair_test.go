@@ -2,16 +2,15 @@ package optiontest
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"io"
-	"log/slog"
 	"net/http"
 	"testing"
 
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/node"
+	"workmanager/node/nodetest"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -31,21 +30,8 @@ type pair struct {
 
 func startNode(t *testing.T, change func(*node.Config)) testNode {
 	t.Helper()
-	cfg := node.Default()
-	cfg.Listen, cfg.DataDir, cfg.Workers = jobstest.ReserveAddr(t), t.TempDir(), 0
-	change(&cfg)
-	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.DiscardHandler), StoreDSN: "&_pragma=synchronous(OFF)"})
-	jobstest.Check(t, err)
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- n.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-	})
-	return testNode{n, "http://" + n.Addr()}
+	n := nodetest.Start(t, node.Parts{}, func(cfg *node.Config) { cfg.Listen = jobstest.ReserveAddr(t) }, change)
+	return testNode{n.Node, "http://" + n.Addr()}
 }
 
 // startPair returns two nodes that are in sync, and have the file of the example of "files".

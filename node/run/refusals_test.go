@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/internal/exec"
+	"workmanager/node/nodetest"
 	. "workmanager/node/run"
 	"workmanager/node/run/shared"
 	"workmanager/web/api"
@@ -63,12 +63,9 @@ func (f *refuser) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // startSharedNode returns the URL of a node. Its worker completes the jobs of the kind "remote".
 func startSharedNode(t *testing.T) string {
-	cfg := node.Default()
-	cfg.DataDir, cfg.Listen, cfg.Gossip, cfg.Workers = t.TempDir(), "127.0.0.1:0", "", 0
-	n := jobstest.Must(node.New(cfg, node.Parts{StoreDSN: "&_pragma=synchronous(OFF)"}))
+	n := nodetest.Start(t, node.Parts{})
 	worker := &client.Client{URLs: []string{n.Addr()}}
 	var running sync.WaitGroup
-	running.Go(func() { _ = n.Run(t.Context()) })
 	running.Go(func() {
 		options := client.ServeOptions{Concurrency: 8, Log: slog.New(slog.DiscardHandler)}
 		_ = worker.Serve(t.Context(), "remote", options, func(_ context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {

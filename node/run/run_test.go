@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -20,6 +19,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/node/internal/exec"
+	"workmanager/node/nodetest"
 	. "workmanager/node/run"
 	"workmanager/node/run/hosts/link"
 	"workmanager/node/run/input"
@@ -56,14 +56,9 @@ func newNodeTestbed(t *testing.T) *testbed {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg, socket := node.Default(), filepath.Join(state, "socket")
-	cfg.DataDir, cfg.Listen, cfg.Workers = filepath.Join(state, "node"), "unix:"+socket, 0
-	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	stopped := make(chan error)
-	go func() { stopped <- n.Run(t.Context()) }()
+	t.Cleanup(func() { jobstest.Check(t, os.RemoveAll(state)) })
+	socket := filepath.Join(state, "socket")
+	nodetest.Start(t, node.Parts{}, func(cfg *node.Config) { cfg.Listen = "unix:" + socket })
 	requests := new(atomic.Int64)
 	c := &client.Client{URLs: []string{"http://localhost"}, HTTP: &http.Client{Transport: &http.Transport{
 		Proxy: func(r *http.Request) (*url.URL, error) {
@@ -76,15 +71,7 @@ func newNodeTestbed(t *testing.T) *testbed {
 			return new(net.Dialer).DialContext(ctx, "unix", socket)
 		},
 	}}}
-	t.Cleanup(func() {
-		c.Close()
-		if err := <-stopped; err != nil {
-			t.Error(err)
-		}
-		if err := os.RemoveAll(state); err != nil {
-			t.Error(err)
-		}
-	})
+	t.Cleanup(c.Close)
 	return &testbed{requests: requests, client: c, base: Config{State: state, Node: "http://localhost"}}
 }
 

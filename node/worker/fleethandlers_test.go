@@ -18,7 +18,6 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	hashworker "workmanager/jobs/worker"
-	"workmanager/node"
 	"workmanager/node/fleet"
 	"workmanager/node/keys"
 	"workmanager/web/api"
@@ -36,9 +35,7 @@ type testFleet struct {
 
 // startFleet starts the worker, which is also given the nodes in others.
 func startFleet(t *testing.T, others ...string) *testFleet {
-	cfg := node.Default()
-	cfg.Fleet = fleet.Config{Kind: fleet.Process, MaxWorkers: fleet.Nothing, Runs: jobs.RunsHandlers}
-	c, made := startNodeWith(t, cfg)
+	c, made := startNodeWith(t, fleet.Config{Kind: fleet.Process, MaxWorkers: fleet.Nothing, Runs: jobs.RunsHandlers})
 	f := &testFleet{t: t, client: c, operator: &client.Client{URLs: c.URLs, CAFile: c.CAFile, Token: made.Tokens["operator"]}}
 	t.Cleanup(f.operator.Close)
 	k, err := keys.Open(keys.Files{Dir: made.Folders["a"]}, time.Now, slog.New(slog.DiscardHandler))

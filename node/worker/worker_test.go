@@ -23,37 +23,27 @@ import (
 	"workmanager/node"
 	"workmanager/node/internal/exec"
 	"workmanager/node/keys"
+	"workmanager/node/nodetest"
 	"workmanager/web/client"
 )
 
 // startNode runs a node that requires tokens, and returns a client of it.
 func startNode(t *testing.T) *client.Client {
 	t.Helper()
-	c, _ := startNodeWith(t, node.Default())
+	c, _ := startNodeWith(t, node.Fleet{})
 	return c
 }
 
-func startNodeWith(t *testing.T, cfg node.Config) (*client.Client, keys.Made) {
+func startNodeWith(t *testing.T, fleet node.Fleet) (*client.Client, keys.Made) {
 	t.Helper()
 	keyDir := filepath.Join(t.TempDir(), "keys")
 	made, err := keys.Init(keyDir, []keys.Host{{Node: "a", Hosts: []string{"127.0.0.1"}}}, 90*24*time.Hour, time.Now(), func(keys.Made) string { return "" })
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.DataDir, cfg.Listen, cfg.Gossip, cfg.Workers, cfg.Keys.Dir = t.TempDir(), "127.0.0.1:0", "", 0, made.Folders["a"]
-	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(context.Background()) // the node outlives the workers
-	var running sync.WaitGroup
-	running.Go(func() {
-		if err := n.Run(ctx); err != nil {
-			t.Error(err)
-		}
-	})
+	n := nodetest.Start(t, node.Parts{}, func(cfg *node.Config) { cfg.Keys.Dir, cfg.Fleet = made.Folders["a"], fleet })
 	c := &client.Client{URLs: []string{fmt.Sprint("https://", n.Addr())}, Token: made.Tokens["client"], CAFile: filepath.Join(keyDir, "ca.crt")}
-	t.Cleanup(func() { c.Close(); stop(); running.Wait() })
+	t.Cleanup(c.Close)
 	return c, made
 }
 

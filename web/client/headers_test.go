@@ -15,6 +15,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/node"
+	"workmanager/node/nodetest"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -25,8 +27,7 @@ func newLoggedClient(t *testing.T) (*client.Client, *jobstest.Buffer) {
 	previous := slog.Default()
 	slog.SetDefault(slog.New(slog.NewTextHandler(log, nil)))
 	t.Cleanup(func() { slog.SetDefault(previous) })
-	url, stop := startNode(0)
-	t.Cleanup(stop)
+	url := "http://" + nodetest.Start(t, node.Parts{}).Addr()
 	c := &client.Client{URLs: []string{url}}
 	t.Cleanup(c.Close)
 	return c, log

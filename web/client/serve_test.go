@@ -16,13 +16,14 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/node"
+	"workmanager/node/nodetest"
 	"workmanager/web/client"
 )
 
 func newNodeClient(t *testing.T) *client.Client {
 	t.Parallel()
-	url, stop := startNode(0)
-	t.Cleanup(stop)
+	url := "http://" + nodetest.Start(t, node.Parts{}).Addr()
 	c := &client.Client{URLs: []string{url}}
 	t.Cleanup(c.Close)
 	return c

@@ -21,6 +21,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/node"
+	"workmanager/node/nodetest"
 	"workmanager/web/client"
 )
 
@@ -298,14 +299,10 @@ func TestStart_expiresAndShrinks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			cfg := node.Default()
-			cfg.Name, cfg.DataDir, cfg.Listen, cfg.Workers = "own", filepath.Join(dir, dataName), "127.0.0.1:0", 0
-			past, err := node.New(cfg, node.Parts{Now: func() time.Time { return time.Now().Add(-age) }})
-			jobstest.Check(t, err)
-			ctx, stop := context.WithCancel(t.Context())
-			defer stop()
-			ended := make(chan error, 1)
-			go func() { ended <- past.Run(ctx) }()
+			dataDir := filepath.Join(dir, dataName)
+			parts := node.Parts{Now: func() time.Time { return time.Now().Add(-age) }}
+			past := nodetest.Start(t, parts, func(cfg *node.Config) { cfg.Name, cfg.DataDir = "own", dataDir })
+			ctx := t.Context()
 			cl := &client.Client{URLs: []string{past.Addr()}}
 			var tasks []client.Task
 			for range 200 {
@@ -321,13 +318,12 @@ func TestStart_expiresAndShrinks(t *testing.T) {
 			refused, err := cl.ReportOwn(ctx, reports)
 			jobstest.Check(t, errors.Join(append(refused, err)...))
 			cl.Close()
-			stop()
-			jobstest.Check(t, <-ended)
+			past.Stop()
 
 			usage := func() (size int64, blobs int) {
-				info, err := os.Stat(filepath.Join(cfg.DataDir, "workmanager.db"))
+				info, err := os.Stat(filepath.Join(dataDir, "workmanager.db"))
 				jobstest.Check(t, err)
-				files, _ := filepath.Glob(filepath.Join(cfg.DataDir, "*", "??", "*"))
+				files, _ := filepath.Glob(filepath.Join(dataDir, "*", "??", "*"))
 				return info.Size(), len(files)
 			}
 			before, _ := usage()
