@@ -23,7 +23,7 @@ func (p *planner) explain() {
 	}
 	actions := strings.Join(parts, ", ")
 	if actions == "" {
-		actions = fmt.Sprintf("hold at %d", p.out.Have)
+		actions = "no change"
 	}
 	var why string
 	switch {
@@ -49,7 +49,7 @@ func (p *planner) whyNoChange() string {
 	}
 	why := p.describeNeed("the backlog")
 	if boot > 0 {
-		why += "; waiting for " + jobs.Plural(boot, "booting instance")
+		why += "; waiting for " + jobs.Plural(boot, "booting worker")
 	}
 	if boot > 0 && since > p.in.Boot {
 		why += fmt.Sprintf("; one has not registered since its launch %s ago, and is terminated after %s", seconds(since), seconds(p.cfg.Scaled(registerLimit)))

@@ -58,14 +58,14 @@ func (s *Scheduler) recordNotLeading(now time.Time) {
 	case s.leaderDecision() != nil:
 	case !s.leadSince.IsZero():
 		left := max(s.cfg.lead()-now.Sub(s.leadSince), s.cfg.interval())
-		d.Why = fmt.Sprintf("hold at %d: this node starts to scale the fleet in about %s", d.Have, seconds(left))
+		d.Why = fmt.Sprintf("no change: this node starts to scale the fleet in about %s", seconds(left))
 	case name == "":
 		d.Why = "no decision: another node has this node's name"
 	case s.peer.leads:
 		d.Held = s.lastDecision.Held
 		d.Why = fmt.Sprintf("node %s scales the fleet; run 'workmanager fleet explain' there", name)
 	default:
-		d.Why = fmt.Sprintf("hold at %d: node %s starts to scale the fleet shortly", d.Have, name)
+		d.Why = fmt.Sprintf("no change: node %s starts to scale the fleet shortly", name)
 	}
 	s.mu.Unlock()
 	if d.Why != "" {

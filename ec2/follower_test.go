@@ -16,8 +16,8 @@ func TestFollower_showsLeadersDecision(t *testing.T) {
 	cfg.Max = 2
 	a, b := w.scheduler("a", cfg, member("a", &alive)), w.scheduler("b", cfg, member("b", &alive))
 	w.steps(2, a, b)
-	said(t, a, "hold at 0: this node starts to scale the fleet in about 10s")
-	said(t, b, "hold at 0: node a starts to scale the fleet shortly")
+	said(t, a, "no change: this node starts to scale the fleet in about 10s")
+	said(t, b, "no change: node a starts to scale the fleet shortly")
 	for _, w.wanted = range []int{0, 0, 1, 1, 10, 10, 10, 10, 2, 0, 0, 0} {
 		w.step(b, a)
 		for range 2 {

@@ -65,7 +65,7 @@ func TestPlan(t *testing.T) {
 		want string
 		why  string // part of the reason
 	}{
-		"nothing to do":                {func(_ *Config, _ *Input) {}, "", "hold at 0: nothing is queued or running"},
+		"nothing to do":                {func(_ *Config, _ *Input) {}, "", "no change: nothing is queued or running"},
 		"one chain, one worker":        {func(_ *Config, in *Input) { backlog(in, 1, 1e9) }, "launch 0", "launch 1: "},
 		"never more lanes than chains": {func(_ *Config, in *Input) { backlog(in, 17, 1e9) }, "launch 0, launch 1", ""},
 		"a burst": { // 20 000 x 3 s = 60 000 lane-seconds, of which one worker does 16 x 235
@@ -75,20 +75,20 @@ func TestPlan(t *testing.T) {
 			func(_ *Config, in *Input) {
 				backlog(in, 1000, 5)
 				in.Machines = []Machine{booting(0, 10*time.Second), booting(1, 10*time.Second)}
-			}, "", "hold at 2"},
+			}, "", "no change"},
 		"one that boots does no work": {
 			func(_ *Config, in *Input) { backlog(in, 1, 99); in.Machines = []Machine{booting(0, 30*time.Second)} }, "",
-			"hold at 1: the backlog needs 1 worker; waiting for 1 booting instance"},
+			"no change: the backlog needs 1 worker; waiting for 1 booting worker"},
 		"one that was never heard of": {
 			func(_ *Config, in *Input) { backlog(in, 1, 99); in.Machines = []Machine{booting(0, 4*time.Minute)} }, "",
-			"booting instance; one has not registered since its launch 4m0s ago, and is terminated after 10m0s"},
+			"booting worker; one has not registered since its launch 4m0s ago, and is terminated after 10m0s"},
 		"one that works, one that boots": {
 			func(_ *Config, in *Input) {
 				backlog(in, 20, 99)
 				in.Machines = []Machine{worked(0, min2, 16), booting(1, 30*time.Second)}
-			}, "", "; waiting for 1 booting instance"},
+			}, "", "; waiting for 1 booting worker"},
 		"those that have nearly booted count for more": {
-			func(_ *Config, in *Input) { backlog(in, 1000, 4.5); in.Machines = []Machine{booting(0, time.Minute)} }, "", "hold at 1"},
+			func(_ *Config, in *Input) { backlog(in, 1000, 4.5); in.Machines = []Machine{booting(0, time.Minute)} }, "", "no change"},
 		"those that drain do not": {
 			func(_ *Config, in *Input) {
 				backlog(in, 1000, 4)

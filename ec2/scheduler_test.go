@@ -350,7 +350,7 @@ func TestScheduler_life(t *testing.T) {
 	w.live(0, "with the work done")
 	said(t, s, "launch 3: ")
 	said(t, s, "drain 2: ")
-	said(t, s, "hold at 0: nothing is queued or running")
+	said(t, s, "no change: nothing is queued or running")
 	if n := w.cloud.Calls("RunInstances"); n != 3 {
 		t.Errorf("RunInstances was called %d times, want 3", n)
 	}

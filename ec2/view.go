@@ -28,7 +28,7 @@ func (s *Scheduler) recordDecision(e Entry) {
 
 func (e *Entry) isRepeatOf(last *Entry) bool {
 	hasNoActions := len(e.Actions)+len(e.Outcome)+len(last.Actions)+len(last.Outcome) == 0
-	summary, _, _ := strings.Cut(e.Why, ":") // such as "hold at 2" or "no decision"
+	summary, _, _ := strings.Cut(e.Why, ":") // such as "no change" or "no decision"
 	lastSummary, _, _ := strings.Cut(last.Why, ":")
 	isSameType := summary == lastSummary
 	return hasNoActions && isSameType && e.Leader == last.Leader && e.Have == last.Have && e.Held == last.Held

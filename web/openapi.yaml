@@ -23,7 +23,7 @@ info:
 
     **Two nodes.** Either node serves every route, with the same responses once the two are in sync. A
     node forwards the lookup of an unknown job to its peer, and returns 404 only if neither node has the
-    job, or 503 with `Retry-After` while the peer is unreachable. Cursors of `/v1/results` and
+    job, or 503 with `Retry-After` while the peer is down. Cursors of `/v1/results` and
     idempotency keys are valid at both nodes.
 
     **Idempotency.** A write with an `Idempotency-Key` can be repeated at either node and returns the
@@ -489,7 +489,7 @@ paths:
         longer. With `wait=replicated`, returns when the job is on the disks of both nodes, or after 50
         s: check `replicated`. A node without a peer does not wait for replication.
 
-        An unknown job returns 503, not 404, while the peer is unreachable.
+        An unknown job returns 503, not 404, while the peer is down.
       parameters:
         - {name: details, in: query, description: 'Adds `command`, `env`, `files`, `input`, `output`, `stdin`, `dir`, `stderr_tail`, `error_key` and `cost`.', schema: {type: boolean}}
         - name: wait
@@ -2177,7 +2177,7 @@ paths:
       summary: Get the progress of a bulk action.
       description: |
         Available at either node until the node executing the action restarts, and 503 while that node
-        is unreachable. The action's changes are durable.
+        is down. The action's changes are durable.
       parameters:
         - {name: action, in: path, required: true, description: The action's id., schema: {type: string}}
       responses:
@@ -3583,7 +3583,7 @@ components:
       description: |
         Why the durability is `local`. Starts with a stable code:
 
-        - `peer_down: …`, the peer is unreachable;
+        - `peer_down: …`, the peer is down;
         - `catchup: …`, the peer is connected but still catching up;
         - `peer_slow: …`, the peer confirmed too slowly, so writes no longer wait;
         - `peer_timeout: …`, the peer did not confirm this write in time;

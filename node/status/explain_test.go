@@ -29,7 +29,7 @@ func TestExplainWait_namesMainObstacle(t *testing.T) {
 		"the fleet refuses": {api.Status{Fleet: api.FleetStatus{Kind: "ec2", Paused: "the budget of today is spent"}}, queuePosition{isHome: true}, v,
 			[]string{"no worker is connected", "Launches are paused: the budget of today is spent."}, 0},
 		"instances boot": {api.Status{Fleet: api.FleetStatus{Kind: "ec2", BootSeconds: 80, Instances: []api.Instance{{State: "booting"}}}}, queuePosition{isHome: true}, v,
-			[]string{"Waiting for a worker: 1 instance starting, ready in about 80 s."}, 0},
+			[]string{"Waiting for a worker: 1 worker starting, ready in about 80 s."}, 0},
 		"at the maximum": {api.Status{Workers: 1, Fleet: api.FleetStatus{Kind: "ec2", Max: 2, Have: 2, Want: 9}}, queuePosition{isHome: true, Place: queue.Place{Ahead: 2}}, v,
 			[]string{"behind 2 jobs", "The fleet is at its maximum of 2 and wants 9."}, 0},
 		"quarantine": {api.Status{Workers: 1, Audit: api.AuditStatus{Quarantined: []api.Quarantine{{Worker: "w9", Reason: "a wrong value"}}}}, queuePosition{isHome: true}, v,

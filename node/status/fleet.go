@@ -28,7 +28,7 @@ func countBooting(s *api.Status) (n int) {
 // describeBooting reports the number of starting instances and when the first should be ready.
 // If all are overdue, it reports the age of the oldest instead.
 func describeBooting(s *api.Status) string {
-	text := jobs.Plural(countBooting(s), "instance") + " starting"
+	text := jobs.Plural(countBooting(s), "worker") + " starting"
 	boot := time.Duration(s.Fleet.BootSeconds * float64(time.Second))
 	if boot <= 0 {
 		return text
@@ -81,7 +81,7 @@ func noWorkerReason(s *api.Status) string {
 	}
 	d := f.Decisions[0]
 	if d.Why == "" { // redacted for clients
-		return cmp.Or(strings.TrimSpace(limitReason(f)), "The scheduler has not launched an instance yet.")
+		return cmp.Or(strings.TrimSpace(limitReason(f)), "The scheduler has not launched a worker yet.")
 	}
 	reason := fmt.Sprintf("Last scheduler decision, %s ago: %s.", formatAge(s.Now.Sub(d.LastAt)), d.Why)
 	if n := len(d.Outcome); n > 0 {
@@ -158,10 +158,10 @@ func drainReason(s *api.Status, left float64) string {
 		return " " + describeBooting(s) + "."
 	case f.Paused != "":
 		return " " + pausedReason(f)
-	case f.DrainSeconds > 0 && left <= f.DrainSeconds:
-		return " This meets the target of " + formatEstimate(f.DrainSeconds) + ", so no more workers are launched."
 	case f.Max > 0 && f.Have >= f.Max:
 		return fmt.Sprintf(" The fleet is at its maximum of %d.", f.Max)
+	case f.DrainSeconds > 0 && left <= f.DrainSeconds:
+		return " No more workers are needed to finish within " + formatEstimate(f.DrainSeconds) + "."
 	}
 	return ""
 }
@@ -193,7 +193,7 @@ func handlerReason(s *api.Status, unfit string, served bool) string {
 	case hasNoFleet(&s.Fleet) && !served:
 		return "This node has no fleet: " + start
 	case !served && countBooting(s) == 0 && s.Fleet.Have > 0:
-		return "The fleet's instances are starting the program. An operator sees any error in 'workmanager fleet explain'."
+		return "The fleet's workers are starting the program. An operator sees any error in 'workmanager fleet explain'."
 	}
 	return fleetReason(s, "", served)
 }

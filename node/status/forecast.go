@@ -49,7 +49,7 @@ func forecast(s *api.Status, o forecastInput) api.Forecast {
 	}
 	queue := f.Text + ". " + f.Reason
 	f.State = api.ForecastSplit
-	f.Text = fmt.Sprintf("Node %s has been unreachable for %s. This node %s. %s", p.Node, formatAge(o.unreachableFor), accepts, copies)
+	f.Text = fmt.Sprintf("Node %s has been down for %s. This node %s. %s", p.Node, formatAge(o.unreachableFor), accepts, copies)
 	f.Reason = strings.TrimSpace(queue)
 	return f
 }

@@ -35,7 +35,7 @@ func TestForecast(t *testing.T) {
 		return f
 	}
 	booting := []api.Instance{{State: "booting"}, {State: "pending"}, {State: "working"}}
-	refused := []api.FleetDecision{{LastAt: now.Add(-7 * time.Second), Why: "hold at 0: no slot is usable", Outcome: []string{"launch into slot 0: InsufficientInstanceCapacity"}, Held: "slots"}}
+	refused := []api.FleetDecision{{LastAt: now.Add(-7 * time.Second), Why: "no change: no slot is usable", Outcome: []string{"launch into slot 0: InsufficientInstanceCapacity"}, Held: "slots"}}
 	steady := forecastInput{local: queue.Flow{Iterations: 6.3e6, Completed: 6.3, Arriving: 0.4, Incoming: 0.4e6, Over: time.Minute}}
 	for name, c := range map[string]struct {
 		s      *api.Status
@@ -63,12 +63,12 @@ func TestForecast(t *testing.T) {
 			"The oldest has waited 4 min 0 s. Launches are paused: an operator asked for it. Resume launches under Machines, or with: workmanager fleet resume.", 0},
 		"no worker, launches fail": {work(func(s *api.Status) { fleet(api.FleetStatus{Max: 8, Decisions: refused})(s); s.Workers = 0 }), forecastInput{}, "stalled",
 			"12,470 jobs queued, and no worker is connected",
-			"The oldest has waited 4 min 0 s. Last scheduler decision, 7 s ago: hold at 0: no slot is usable. launch into slot 0: InsufficientInstanceCapacity. The fleet retries automatically; add to --types", 0},
+			"The oldest has waited 4 min 0 s. Last scheduler decision, 7 s ago: no change: no slot is usable. launch into slot 0: InsufficientInstanceCapacity. The fleet retries automatically; add to --types", 0},
 		"no worker, budget spent": {work(func(s *api.Status) {
-			fleet(api.FleetStatus{Max: 8, Decisions: []api.FleetDecision{{LastAt: now, Why: "hold at 0: $5.00 of the day's $5.00 are spent", Held: "budget"}}})(s)
+			fleet(api.FleetStatus{Max: 8, Decisions: []api.FleetDecision{{LastAt: now, Why: "no change: $5.00 of the day's $5.00 are spent", Held: "budget"}}})(s)
 			s.Workers = 0
 		}), forecastInput{}, "stalled", "12,470 jobs queued, and no worker is connected",
-			"The oldest has waited 4 min 0 s. Last scheduler decision, 0 s ago: hold at 0: $5.00 of the day's $5.00 are spent. Launches resume at 00:00 UTC; raise --budget-per-day", 0},
+			"The oldest has waited 4 min 0 s. Last scheduler decision, 0 s ago: no change: $5.00 of the day's $5.00 are spent. Launches resume at 00:00 UTC; raise --budget-per-day", 0},
 		"jobs just submitted": {work(func(s *api.Status) {
 			at := now.Add(-2 * time.Second)
 			fleet(api.FleetStatus{Max: 8, Decisions: refused})(s)
@@ -84,13 +84,13 @@ func TestForecast(t *testing.T) {
 		"growing, budget spent": {work(fleet(api.FleetStatus{Max: 8, Have: 2, Decisions: []api.FleetDecision{{LastAt: now, Held: "budget"}}})), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}}, "growing",
 			"12,470 jobs queued and growing by 12/s", "The fleet is limited to 2 workers by the day's budget. Launches resume at 00:00 UTC; raise --budget-per-day at both nodes to resume now. 6/s completed", 0},
 		"starting": {work(func(s *api.Status) { fleet(api.FleetStatus{Instances: booting, BootSeconds: 90})(s); s.Workers = 0 }), forecastInput{}, "starting",
-			"12,470 jobs queued, 2 instances starting, ready in about 90 s", "No worker is connected yet.", 0},
+			"12,470 jobs queued, 2 workers starting, ready in about 90 s", "No worker is connected yet.", 0},
 		"starting, half of it is over": {work(func(s *api.Status) { fleet(launched(90, 30, 50))(s); s.Workers = 0 }), forecastInput{}, "starting",
-			"12,470 jobs queued, 2 instances starting, ready in about 40 s", "", 0},
+			"12,470 jobs queued, 2 workers starting, ready in about 40 s", "", 0},
 		"starting, one of them is late": {work(func(s *api.Status) { fleet(launched(90, 300, 50))(s); s.Workers = 0 }), forecastInput{}, "starting",
-			"12,470 jobs queued, 2 instances starting, ready in about 40 s", "", 0},
+			"12,470 jobs queued, 2 workers starting, ready in about 40 s", "", 0},
 		"starting, too late": {work(func(s *api.Status) { fleet(launched(90, 100, 240))(s); s.Workers = 0 }), forecastInput{}, "starting",
-			"12,470 jobs queued, 2 instances starting, not connected 4 min 0 s after launch", "", 0},
+			"12,470 jobs queued, 2 workers starting, not connected 4 min 0 s after launch", "", 0},
 		"stalled": {work(nil), forecastInput{local: queue.Flow{Idle: 4 * time.Minute, Over: time.Minute}}, "stalled", "12,470 jobs queued, and no progress for 4 min 0 s",
 			"The oldest has waited 4 min 0 s. 5 cores connected.", 0},
 		"only the peer makes progress": {work(nil), forecastInput{local: queue.Flow{Idle: 4 * time.Minute}, peer: queue.Flow{Iterations: 1e6, Over: time.Minute}}, "draining",
@@ -98,7 +98,9 @@ func TestForecast(t *testing.T) {
 		"measuring": {work(nil), forecastInput{}, "measuring", "12,470 jobs queued, measuring", "No rate is known yet.", 0},
 		"draining":  {work(nil), steady, "draining", "12,480 jobs left, about 35 min", "6.3/s completed, 0.4/s arriving, 5 cores. 12.5 G iterations left at 6.30 M/s.", 12480e6 / 5.9e6},
 		"draining, target met": {work(fleet(api.FleetStatus{DrainSeconds: 2400, Max: 8, Have: 5})), steady, "draining", "12,480 jobs left, about 35 min",
-			"6.3/s completed, 0.4/s arriving, 5 cores. 12.5 G iterations left at 6.30 M/s. This meets the target of 40 min, so no more workers are launched.", 12480e6 / 5.9e6},
+			"6.3/s completed, 0.4/s arriving, 5 cores. 12.5 G iterations left at 6.30 M/s. No more workers are needed to finish within 40 min.", 12480e6 / 5.9e6},
+		"draining, target met at the maximum": {work(fleet(api.FleetStatus{DrainSeconds: 2400, Max: 5, Have: 5})), steady, "draining", "12,480 jobs left, about 35 min",
+			"6.3/s completed, 0.4/s arriving, 5 cores. 12.5 G iterations left at 6.30 M/s. The fleet is at its maximum of 5.", 12480e6 / 5.9e6},
 		"the pair": {work(nil), forecastInput{local: steady.local, peer: steady.local}, "draining", "12,480 jobs left, about 18 min", "12.6/s completed, 0.8/s arriving", 12480e6 / 11.8e6},
 		"one long chain": {work(func(s *api.Status) { s.Queued, s.Leased, s.RemainingIterations = 0, 3, 6e8 }),
 			forecastInput{local: queue.Flow{Iterations: 3e6, Completed: 0.1, Over: time.Minute}, longestRemaining: 5e8, jobRate: 1e6}, "draining", "3 jobs left, about 8.3 min",
@@ -109,14 +111,14 @@ func TestForecast(t *testing.T) {
 			"12,470 jobs queued and growing by 12/s", "More workers are needed. 6/s completed, 18/s arriving, 5 cores. The current backlog takes about 35 min.", 0},
 		"growing at the maximum": {work(fleet(api.FleetStatus{Max: 8, Have: 8})), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}}, "growing",
 			"12,470 jobs queued and growing by 12/s", "The fleet is at its maximum of 8: raise it or wait. ", 0},
-		"growing, instances starting": {work(fleet(api.FleetStatus{Max: 8, Have: 5, Instances: booting, BootSeconds: 90})), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}},
-			"growing", "12,470 jobs queued and growing by 12/s", "2 instances starting, ready in about 90 s. ", 0},
+		"growing, workers starting": {work(fleet(api.FleetStatus{Max: 8, Have: 5, Instances: booting, BootSeconds: 90})), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}},
+			"growing", "12,470 jobs queued and growing by 12/s", "2 workers starting, ready in about 90 s. ", 0},
 		"few jobs but larger ones arrive": {work(nil), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 1, Incoming: 18e6, Over: time.Minute}}, "growing",
 			"12,470 jobs queued and growing by 12.0 M iterations/s", "", 0},
 		"split": {work(func(s *api.Status) { s.Peer = api.PeerStatus{Node: "b", Session: "down", UnderReplicated: 118} }), with(steady, 20*time.Minute), "split",
-			"Node b has been unreachable for 20 min 0 s. This node still accepts jobs. The latest state of up to 118 jobs may be on this node's disk only", "12,480 jobs left, about 35 min. 6.3/s completed", 12480e6 / 5.9e6},
+			"Node b has been down for 20 min 0 s. This node still accepts jobs. The latest state of up to 118 jobs may be on this node's disk only", "12,480 jobs left, about 35 min. 6.3/s completed", 12480e6 / 5.9e6},
 		"split, idle": {&api.Status{Now: now, Workers: 1, Completed: 1, Peer: api.PeerStatus{Node: "b", Session: "down"}}, with(forecastInput{}, time.Minute), "split",
-			"Node b has been unreachable for 1 min 0 s. This node still accepts jobs. All jobs of this node are on both disks", "Nothing queued.", 0},
+			"Node b has been down for 1 min 0 s. This node still accepts jobs. All jobs of this node are on both disks", "Nothing queued.", 0},
 		"not split before five seconds":   {work(func(s *api.Status) { s.Peer = api.PeerStatus{Node: "b", Session: "down"} }), with(steady, 4*time.Second), "draining", "12,480 jobs left, about 35 min", "", 12480e6 / 5.9e6},
 		"not split before a peer was met": {work(func(s *api.Status) { s.Peer = api.PeerStatus{Session: "down"} }), with(steady, time.Hour), "draining", "12,480 jobs left, about 35 min", "", 12480e6 / 5.9e6},
 		"almost done":                     {work(func(s *api.Status) { s.Queued, s.Leased, s.RemainingIterations = 0, 1, 100 }), steady, "draining", "1 job left, under 1 s", "", 100 / 6.3e6},

@@ -163,12 +163,12 @@ const order = (what, id) => call("POST", "v1/fleet?do=" + what + (id ? "&instanc
 function orders(f) {
   const has = (i) => `its ${plural(i.leases, "job")}`;
   return {
-    pause: () => ({ title: "Pause launches?", text: "Nothing is launched until launches are resumed, even after a restart. Running instances continue until they are idle.", yes: "Pause launches", run: () => order("pause") }),
-    resume: () => ({ title: "Resume launches?", text: `Up to ${plural(f.max, "instance")} are launched as needed.`, yes: "Resume launches", run: () => order("resume") }),
-    stop: () => ({ title: `Stop all ${count(f.instances.length)}?`, text: "The instances checkpoint and release their jobs, then terminate. Nothing is launched until launches are resumed, so the jobs stay queued.", yes: "Stop all",
+    pause: () => ({ title: "Pause launches?", text: "Nothing is launched until launches are resumed, even after a restart. Running workers continue until they are idle.", yes: "Pause launches", run: () => order("pause") }),
+    resume: () => ({ title: "Resume launches?", text: `Up to ${plural(f.max, "worker")} are launched as needed.`, yes: "Resume launches", run: () => order("resume") }),
+    stop: () => ({ title: `Stop all ${count(f.instances.length)}?`, text: "The workers checkpoint and release their jobs, then terminate. Nothing is launched until launches are resumed, so the jobs stay queued.", yes: "Stop all",
       run: () => order("pause").then(() => Promise.all(f.instances.map((i) => order("drain", i.id)))) }),
-    drain: (i) => ({ title: `Drain ${i.id}?`, text: `The instance gets no new jobs. It checkpoints and releases ${has(i)}, then terminates.`, yes: "Drain", run: () => order("drain", i.id) }),
-    end: (i) => ({ title: `Terminate ${i.id}?`, text: `The instance is terminated immediately. Other workers resume ${has(i)} from the last checkpoint.`, yes: "Terminate", run: () => order("terminate", i.id) }),
+    drain: (i) => ({ title: `Drain ${i.id}?`, text: `The worker gets no new jobs. It checkpoints and releases ${has(i)}, then terminates.`, yes: "Drain", run: () => order("drain", i.id) }),
+    end: (i) => ({ title: `Terminate ${i.id}?`, text: `The worker is terminated immediately. Other workers resume ${has(i)} from the last checkpoint.`, yes: "Terminate", run: () => order("terminate", i.id) }),
   };
 }
 
@@ -191,23 +191,23 @@ export function Fleet({ s }) {
   return html`<${Card} id="fleet" title="Fleet" aside=${head} wide=${!operator}>
     ${f.paused || f.held ? html`<p class="warn">▲ ${f.paused ? "Launches are paused: " + f.paused : "Limited by " + f.held}.</p>` : null}
     ${problems.map((text) => html`<p class="warn" key=${text}>▲ ${text}</p>`)}
-    ${n && !operator ? html`<p class="empty">Only operators can see the instances and the scheduler's decisions.</p>`
-    : n ? html`<${Scroll} label="Table of instances" tall>
+    ${n && !operator ? html`<p class="empty">Only operators can see the workers and the scheduler's decisions.</p>`
+    : n ? html`<${Scroll} label="Table of the fleet" tall>
       <table class="live">
-        <caption class="hidden">Instances with their state, rate and price</caption>
-        <thead><tr><th scope="col">Instance</th><th scope="col">State</th><th scope="col" class="num">Jobs</th><th scope="col" class="num">Iterations/s</th><th scope="col" class="num">Age</th><th scope="col" class="num">$/h</th>${operator ? html`<th scope="col">Actions</th>` : null}</tr></thead>
+        <caption class="hidden">The fleet's workers</caption>
+        <thead><tr><th scope="col">Worker</th><th scope="col">State</th><th scope="col" class="num">Jobs</th><th scope="col" class="num">Iterations/s</th>${pays && html`<th scope="col" class="num">Age</th><th scope="col" class="num">$/h</th>`}${operator ? html`<th scope="col">Actions</th>` : null}</tr></thead>
         <tbody>${f.instances.slice(0, 100).map((i) => {
           const [m, level] = phases[i.state] ?? ["○", "soft"];
           return html`<tr key=${i.id}><th scope="row"><code>${i.id}</code><br /><span class="soft">${i.type}${i.spot ? " Spot" : ""} ${i.zone} ${i.address} ${i.handlers}</span></th>
             <td><span class=${level}><span aria-hidden="true">${m}</span> ${i.state}</span></td>
             <td class="num">${count(i.leases)}</td><td class="num">${i.leases > 0 && i.rate > 0 ? short(i.rate) : "–"}</td>
-            <td class="num">${i.launched_at ? age(seconds(s.now) - seconds(i.launched_at)) : "–"}</td>
-            <td class="num">${i.price_per_hour == null ? "n/a" : money(i.price_per_hour)}</td>
+            ${pays && html`<td class="num">${i.launched_at ? age(seconds(s.now) - seconds(i.launched_at)) : "–"}</td>
+            <td class="num">${i.price_per_hour == null ? "n/a" : money(i.price_per_hour)}</td>`}
             ${operator ? html`<td class="acts">${button("Drain", () => asks.drain(i), i.id)} ${button("Terminate", () => asks.end(i), i.id)}</td>` : null}</tr>`;
         })}</tbody>
       </table>
     <//>${n > 100 ? html`<p class="hint">Showing 100 of ${count(n)}.</p>` : null}`
-    : html`<p class="empty">No instance is running${pays ? ", so workers cost nothing" : ""}.${f.paused || problems.length ? "" : ` The first is launched when jobs are queued, ready in about ${about(f.boot_seconds)}.`}</p>`}
+    : html`<p class="empty">No worker is running${pays ? ", so workers cost nothing" : ""}.${f.paused || problems.length ? "" : ` The first is launched when jobs are queued, ready in about ${about(f.boot_seconds)}.`}</p>`}
     <p class="hint" id="stop-paying">${pays ? html`List prices, EC2 only, volumes not counted. <strong>To stop paying:</strong> ` : ""}${n && operator ? html`<em>Stop all</em> terminates the workers; idle workers terminate automatically. ` : ""}${pays ? html`<code>scripts/teardown.sh</code> terminates the nodes too.` : ""}</p>
     <${Ask} ask=${ask} close=${() => setAsk(null)} />
   <//>`;
@@ -219,7 +219,7 @@ export function perHour(dollars) {
 
 /** Splits a decision into action, reason and outcomes. */
 function decided(d) {
-  const [, did = "nothing", why = d.why] = /^((?:hold|launch|drain|terminate) [^:]*): (.*)$/s.exec(d.why) ?? [];
+  const [, did = "nothing", why = d.why] = /^((?:no|launch|drain|terminate) [^:]*): (.*)$/s.exec(d.why) ?? [];
   return [did, why, [...d.actions.filter((a) => a.do !== "launch").map((a) => `${a.do} ${a.instance}: ${a.why}`), ...d.outcome]];
 }
 

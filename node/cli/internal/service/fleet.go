@@ -81,14 +81,22 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 			fmt.Fprintf(ui.Stdout, "%s failed to start: 'workmanager fleet explain' shows the error.\n", v.Kind)
 		}
 	}
-	now := time.Now()
-	header := []string{"INSTANCE", "STATE", "SLOT", "TYPE", "ZONE", "MARKET", "LEASES/LANES", "RATE", "AGE", "SEEN", "PRICE"}
+	header, rows := fleetTable(fleet, time.Now())
+	return term.PrintTable(ui.Stdout, header, rows)
+}
+
+// fleetTable returns the table of "fleet ls". For local processes, it has only what their workers report, which both
+// nodes know.
+func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][]any) {
+	header = []string{"INSTANCE", "STATE", "SLOT", "TYPE", "ZONE", "MARKET", "JOBS/LANES", "RATE", "AGE", "SEEN", "PRICE"}
+	if fleet.Kind == node.FleetProcess {
+		header = []string{"WORKER", "STATE", "JOBS/LANES", "RATE", "SEEN"}
+	}
 	hasHandlers := slices.ContainsFunc(fleet.Instances, func(i api.Instance) bool { return i.Handlers != "" })
 	if hasHandlers {
 		header = append(header, "HANDLERS")
 	}
-	rows := make([][]any, len(fleet.Instances))
-	for n, i := range fleet.Instances {
+	for _, i := range fleet.Instances {
 		market := "on demand"
 		if i.Spot {
 			market = "Spot"
@@ -97,12 +105,8 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 		if i.Slot < 0 {
 			slot = "unknown"
 		}
-		if fleet.Kind == node.FleetProcess || i.Type == "" { // an instance without a type is known only from its worker's reports
+		if i.Type == "" { // an instance without a type is known only from its worker's reports
 			market = ""
-		}
-		instanceType := cmp.Or(i.Type, "unknown")
-		if fleet.Kind == node.FleetProcess {
-			instanceType = node.FleetProcess
 		}
 		age, seen := "unknown", ""
 		if i.LaunchedAt != nil {
@@ -111,12 +115,18 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 		if i.SeenAt != nil {
 			seen = display.Duration(now.Sub(*i.SeenAt)) + " ago"
 		}
-		rows[n] = []any{i.ID, i.State, slot, instanceType, i.Zone, market, fmt.Sprintf("%d/%d", i.Leases, i.Lanes), formatHashRate(i.Rate, i.Leases), age, seen, formatHourlyPrice(i.PricePerHour)}
-		if hasHandlers {
-			rows[n] = append(rows[n], display.Printable(i.Handlers))
+		load := fmt.Sprintf("%d/%d", i.Leases, i.Lanes)
+		rate := formatHashRate(i.Rate, i.Leases)
+		row := []any{i.ID, i.State, slot, cmp.Or(i.Type, "unknown"), i.Zone, market, load, rate, age, seen, formatHourlyPrice(i.PricePerHour)}
+		if fleet.Kind == node.FleetProcess {
+			row = []any{i.ID, i.State, load, rate, seen}
 		}
+		if hasHandlers {
+			row = append(row, display.Printable(i.Handlers))
+		}
+		rows = append(rows, row)
 	}
-	return term.PrintTable(ui.Stdout, header, rows)
+	return header, rows
 }
 
 // fleetLine summarises the workers and their cost in one line. An unknown value is
@@ -209,7 +219,7 @@ func explainPrograms(stdout io.Writer, f api.FleetStatus) error {
 		rows = append(rows, []any{k.Kind, jobs.Commas(k.Queued), jobs.Commas(k.Running), run})
 	}
 	if len(rows) > 0 {
-		if err := term.PrintTable(stdout, []string{"KIND", "QUEUED", "LEASED", "DURATION"}, rows); err != nil {
+		if err := term.PrintTable(stdout, []string{"KIND", "QUEUED", "RUNNING", "DURATION"}, rows); err != nil {
 			return err
 		}
 	}

@@ -83,15 +83,18 @@ func TestStatus_of_a_client(t *testing.T) {
 	}
 }
 
-func TestFleet_followerLeavesNoTypeOrAgeEmpty(t *testing.T) {
-	for kind, want := range map[string]string{"ec2": "unknown", "process": "process"} {
+func TestFleet_workerKnownOnlyFromItsReports(t *testing.T) {
+	for kind, want := range map[string]string{
+		"ec2":     "x idle unknown unknown 0/0 0 it/s unknown n/a",
+		"process": "WORKER STATE JOBS/LANES RATE SEEN x idle 0/0 0 it/s",
+	} {
 		var out bytes.Buffer
-		f := api.FleetStatus{Kind: kind, Instances: []api.Instance{{ID: "x"}}}
+		f := api.FleetStatus{Kind: kind, Instances: []api.Instance{{ID: "x", State: "idle", Slot: -1}}}
 		if err := printFleet(&term.Terminal{Stdout: &out}, term.FormatTable, f); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, want+" 0/0 0 it/s unknown") {
-			t.Errorf("%s: want the type %s and an unknown age:\n%s", kind, want, &out)
+		if got := strings.Join(strings.Fields(out.String()), " "); !strings.HasSuffix(got, want) {
+			t.Errorf("%s: want the ending %q:\n%s", kind, want, &out)
 		}
 	}
 }

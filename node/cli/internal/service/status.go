@@ -209,10 +209,6 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	if w := s.SpaceWarning; w != nil {
 		fmt.Fprintf(stdout, "Space is running out: %s.\nTo make room, %s.\n", w.Problem, w.Advice)
 	}
-	cache := "off"
-	if s.Cache.Enabled {
-		cache = fmt.Sprintf("%s/%s", display.Number(float64(s.Cache.Entries)), display.Number(float64(s.Cache.Max)))
-	}
 	peer := s.Peer
 	here := 0 // the cores of this node's hash workers, which the peer may count too
 	for _, w := range s.WorkerList {
@@ -221,11 +217,11 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	here = max(here, s.Workers-peer.Workers) // only operators see the list of workers
 	all := s.AllJobs()                       // both nodes have every job, so jobs are not listed by node
 	totals := [][]any{{all.Queued, all.Leased, all.Completed, all.Failed, all.Cancelled, status.DescribeWorkers(&s)}}
-	if err := term.PrintTable(stdout, []string{"QUEUED", "LEASED", "COMPLETED", "FAILED", "CANCELLED", "WORKERS"}, totals); err != nil {
+	if err := term.PrintTable(stdout, []string{"QUEUED", "RUNNING", "COMPLETED", "FAILED", "CANCELLED", "WORKERS"}, totals); err != nil {
 		return err
 	}
 	nodes := [][]any{{s.Node, nodeState(s), here, humanize.IBytes(uint64(max(0, s.StoreBytes+s.WALBytes))),
-		humanize.IBytes(uint64(max(0, s.DiskFreeBytes))), cache, display.Duration(s.Now.Sub(s.StartedAt)), display.Version(s.Version, s.Release)}}
+		humanize.IBytes(uint64(max(0, s.DiskFreeBytes))), display.Duration(s.Now.Sub(s.StartedAt)), display.Version(s.Version, s.Release)}}
 	if peer.Session != api.SessionNone {
 		var cores any = "unknown"
 		if peer.Heard {
@@ -234,7 +230,7 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 		nodes = append(nodes, []any{cmp.Or(peer.Node, "?"), peerState(peer), cores})
 	}
 	err := term.PrintTable(stdout,
-		[]string{"NODE", "STATE", "HASH CORES", "STORE", "DISK FREE", "CACHE", "UP", "VERSION"}, nodes)
+		[]string{"NODE", "STATE", "HASH CORES", "STORE", "DISK FREE", "UP", "VERSION"}, nodes)
 	if err != nil {
 		return err
 	}
@@ -257,13 +253,13 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 		return err
 	}
 	if peer.Workers > 0 {
-		fmt.Fprintf(stdout, "Each node lists only its own hash workers and leases; see also the status of node %s.\n", peer.Node)
+		fmt.Fprintf(stdout, "Each node lists only its own hash workers; see also the status of node %s.\n", peer.Node)
 	}
 	rows := make([][]any, len(s.WorkerList))
 	for i, w := range s.WorkerList {
-		rows[i] = []any{w.Name, w.Instance, w.Cores, w.Lanes, w.Leases, formatHashRate(w.Rate, w.Leases), w.Kernel, w.Version, display.Duration(s.Now.Sub(w.SeenAt)) + " ago"}
+		rows[i] = []any{w.Name, w.Cores, w.Lanes, w.Leases, formatHashRate(w.Rate, w.Leases), w.Kernel, w.Version, display.Duration(s.Now.Sub(w.SeenAt)) + " ago"}
 	}
-	return term.PrintTable(stdout, []string{"WORKER", "START ID", "CORES", "LANES", "LEASES", "RATE", "KERNEL", "VERSION", "SEEN"}, rows)
+	return term.PrintTable(stdout, []string{"WORKER", "CORES", "LANES", "JOBS", "RATE", "KERNEL", "VERSION", "SEEN"}, rows)
 }
 
 // describeClientLimit describes the calling client's open jobs and their limit.
@@ -285,7 +281,7 @@ func printPeer(stdout io.Writer, s api.Status) error {
 	peer := s.Peer
 	since := ""
 	if peer.Since != nil {
-		since = display.Duration(s.Now.Sub(*peer.Since))
+		since = display.Duration(s.Now.Sub(*peer.Since).Truncate(time.Second)) // as in the forecast
 	}
 	copied := "complete"
 	switch {
@@ -293,22 +289,17 @@ func printPeer(stdout io.Writer, s api.Status) error {
 		copied = "refilling"
 	case !peer.Complete:
 		copied = "incomplete"
+	case peer.Session == "down":
+		copied = "stale"
 	}
-	compared, clock := "not yet", doctor.DescribeSkew(peer.SkewSeconds)
+	var behind any = peer.Behind
+	clock := doctor.DescribeSkew(peer.SkewSeconds)
 	if peer.Session == "down" {
-		clock = "unknown"
-	}
-	switch c := peer.Compare; {
-	case c.Error != "":
-		compared = "failed"
-	case c.At != nil:
-		compared = display.Duration(s.Now.Sub(*c.At)) + " ago"
-	case c.Running:
-		compared = "running"
+		behind, clock = "unknown", "unknown"
 	}
 	return term.PrintTable(stdout,
-		[]string{"PEER", "SESSION", "FOR", "UNREPLICATED", "LAG", "BEHIND", "LOCAL COPY", "COMPARED", "CLOCK"},
-		[][]any{{cmp.Or(peer.Node, "?"), peer.Session, since, peer.UnderReplicated, formatLag(peer), peer.Behind, copied, compared, clock}})
+		[]string{"PEER", "REPLICATION", "FOR", "UNREPLICATED", "LAG", "BEHIND", "LOCAL COPY", "CLOCK"},
+		[][]any{{cmp.Or(peer.Node, "?"), peer.Session, since, peer.UnderReplicated, formatLag(peer), behind, copied, clock}})
 }
 
 // maxLag is the largest lag that a node measures, in seconds.
@@ -339,9 +330,7 @@ func peerState(peer api.PeerStatus) string {
 	switch {
 	case peer.Refused != "":
 		return "refused"
-	case peer.Gone:
-		return "gone"
-	case peer.Session == "down":
+	case peer.Gone, peer.Session == "down":
 		return "down"
 	case !peer.Heard:
 		return "no gossip"
@@ -381,7 +370,7 @@ func formatEndTime(now, at time.Time) string {
 // kindTable returns the KIND table of "status". It has the column DELAYED only if some kind has delayed jobs, and
 // LIMIT only if some kind has a limit or is fair. Delayed jobs are also counted in QUEUED.
 func kindTable(kinds []api.KindStatus) (head []string, rows [][]any) {
-	head = []string{"KIND", "QUEUED", "LEASED", "WORKERS", "COMPLETED", "FAILED", "DURATION"}
+	head = []string{"KIND", "QUEUED", "RUNNING", "WORKERS", "COMPLETED", "FAILED", "DURATION"}
 	hasDelayed := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Delayed > 0 })
 	if hasDelayed {
 		head = append(head, "DELAYED")

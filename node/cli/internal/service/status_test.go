@@ -105,14 +105,14 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		want   []string
 		not    string
 	}{
-		"sync": {nil, []string{"30 5 9 0 0 3 cores for hash jobs", "a healthy 2 ", "b healthy 1 ", "b sync 12s 0 0s 0 complete not yet in step"}, "down"},
+		"sync": {nil, []string{"30 5 9 0 0 3 cores for hash jobs", "a healthy 2 ", "b healthy 1 ", "b sync 12s 0 0s 0 complete in step"}, "down"},
 		"gone": {func(s *api.Status) {
 			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
 			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
-		}, []string{"Node b has been down for 12 s; the latest state of up to 3 jobs", "b gone unknown", "b down 12s 3 1.5s 0 complete not yet unknown"}, "b healthy"},
+		}, []string{"Node b has been down for 12 s; the latest state of up to 3 jobs", "b down unknown", "b down 12s 3 1.5s unknown stale unknown"}, "gone"},
 		"split": {func(s *api.Status) {
-			s.Peer.Session, s.Forecast = "down", api.Forecast{State: api.ForecastSplit, Text: "Node b is unreachable"}
-		}, []string{"Node b is unreachable"}, "has been down"},
+			s.Peer.Session, s.Forecast = "down", api.Forecast{State: api.ForecastSplit, Text: "Node b is down"}
+		}, []string{"Node b is down"}, "has been down"},
 		"split and refused": {func(s *api.Status) {
 			s.Peer.Session, s.Peer.Refused, s.Forecast.State = "down", "another cluster", api.ForecastSplit
 		}, []string{"is refused: another cluster"}, ""},
@@ -121,11 +121,7 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		}, []string{"LIMIT x 0 0 0 0 0 - fair y", "2 at once, fair"}, ""},
 		"long gone": {func(s *api.Status) { s.Peer.Session, s.Peer.LagSeconds = "down", 20 }, []string{"b down", "over 20s"}, ""},
 		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 refilling"}, "0 complete"},
-		"compared": {func(s *api.Status) {
-			at := s.Now.Add(-3 * time.Minute)
-			s.Peer.Compare = api.CompareStatus{At: &at, Running: true}
-		}, []string{"complete 3m00s ago in step"}, "not yet"},
-		"current": {func(s *api.Status) { s.State = api.NodeCurrent }, []string{"a healthy 2 "}, "leases no jobs"},
+		"current":   {func(s *api.Status) { s.State = api.NodeCurrent }, []string{"a healthy 2 "}, "leases no jobs"},
 		"behind": {func(s *api.Status) {
 			s.State, s.Peer.Stale = api.NodeBehind, "it is catching up"
 			s.Peer.Complete, s.Peer.Behind = false, 7
@@ -138,7 +134,7 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 			s.State, s.Peer = api.NodeBehind, api.PeerStatus{Session: "down", Stale: "it has just started"}
 		}, []string{"a behind 3 ", "until it has caught up with the peer."}, "a healthy"},
 		"cut off":                {func(s *api.Status) { s.State, s.Peer.Session = api.NodeAlone, "down" }, []string{"a alone 2 "}, "leases no jobs"},
-		"comparing":              {func(s *api.Status) { s.Peer.Compare.Running = true }, []string{"complete running in step"}, "not yet"},
+		"comparison failed":      {func(s *api.Status) { s.Peer.Compare.Error = "b stopped" }, []string{"failed: b stopped"}, ""},
 		"a worker at both nodes": {func(s *api.Status) { s.Workers, s.State = 2, "healthy" }, []string{"a healthy 2", "see also the status of node b"}, "3 cores"},
 		"alone":                  {func(s *api.Status) { s.Peer, s.Workers = api.PeerStatus{Session: api.SessionNone}, 2 }, []string{"30 5 9 0 0 2 cores"}, "PEER"},
 	} {
@@ -202,7 +198,7 @@ func TestForecast(t *testing.T) {
 	at := func(d time.Duration) *time.Time { x := now.Add(d).UTC(); return &x }
 	for want, s := range map[string]api.Status{
 		"Nothing queued.": {Writable: true, Forecast: api.Forecast{Text: "Nothing queued"}},
-		"b unreachable for 9 s. 5 jobs clear in about 35 min.":                                {Writable: true, Forecast: api.Forecast{State: "split", Text: "b unreachable for 9 s", Reason: "5 jobs clear in about 35 min.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
+		"b down for 9 s. 5 jobs clear in about 35 min.":                                       {Writable: true, Forecast: api.Forecast{State: "split", Text: "b down for 9 s", Reason: "5 jobs clear in about 35 min.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
 		"3 jobs queued, measuring. No rate is known yet.":                                     {Writable: true, Forecast: api.Forecast{Text: "3 jobs queued, measuring", Reason: "No rate is known yet."}},
 		"12,480 jobs clear in about 35 min (14:35). 6.3/s done.":                              {Writable: true, Forecast: api.Forecast{State: "draining", Text: "12,480 jobs clear in about 35 min", Reason: "6.3/s done.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
 		"2 jobs clear in about 5 s. 1/s done.":                                                {Writable: true, Forecast: api.Forecast{State: "draining", Text: "2 jobs clear in about 5 s", Reason: "1/s done.", LeftSeconds: 5, DoneAt: at(5 * time.Second)}},

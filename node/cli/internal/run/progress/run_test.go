@@ -167,15 +167,15 @@ func TestSummary_text(t *testing.T) {
 		want string
 	}{
 		{"all_well", summary{sum: run.Summary{Done: 40, Bytes: 163 << 20}, took: 88 * time.Second, hasFiles: true},
-			`40 of 40 done in 1m 28s: 40 files, 163 MiB.`},
+			`40 of 40 done in 1m 28s: 40 files, 163 MiB of output.`},
 		{"a_long_run_names_its_peaks", summary{sum: run.Summary{Done: 2, Bytes: 7, Slowest: slowest, Largest: largest}, took: 88 * time.Second}, `
-2 of 2 done in 1m 28s: 7 B.
+2 of 2 done in 1m 28s: 7 B of output.
 Slowest job: 1m20s (a [2J.wav). Peak memory: 200 MiB (b.wav).`},
 		{"to_stdout_after_an_earlier_run", summary{sum: run.Summary{Done: 1, Before: 1, Bytes: 7, Slowest: slowest, Largest: largest}, took: 12 * time.Millisecond},
-			`1 of 1 done in 12ms: 7 B, 1 from an earlier run.`},
+			`1 of 1 done in 12ms: 7 B of output, 1 from an earlier run.`},
 		{"a_few_failures", summary{sum: run.Summary{Done: 38, Failed: 3, Bytes: 155 << 20}, took: 88 * time.Second, hasFiles: true,
 			failures: []failure{html, full, limit}, dashboard: "http://10.0.0.1:5000/", nodeFlag: " --node http://10.0.0.1:5000"}, `
-38 of 41 done in 1m 28s: 38 files, 155 MiB. 3 failed:
+38 of 41 done in 1m 28s: 38 files, 155 MiB of output. 3 failed:
 
   episode-12-07.wav  exit 1, same error on 2 workers. The file looks like HTML.
       Error opening input file pipe:0.
@@ -318,7 +318,7 @@ func TestRun_logOutput(t *testing.T) {
 		{"a_short_one_with_a_failure", 2, 2, `
 +0s run cat: inputs from a stream, 1 slot
 +20s FAILED 2: exit 1: no
-1 of 2 done in 20s: 1 file, 7 B. 1 failed:
+1 of 2 done in 20s: 1 file, 7 B of output. 1 failed:
 
   2  exit 1
       no
@@ -329,7 +329,7 @@ Run the same command again to retry the failed jobs.
 +0s run cat: inputs from a stream, 1 slot
 +30s 2 done, 0 failed, 1 running
 +1m0s 5 done, 0 failed, 1 running
-7 of 7 done in 1m 10s: 7 files, 49 B.
+7 of 7 done in 1m 10s: 7 files, 49 B of output.
 `, "1.out\n2.out\n3.out\n4.out\n5.out\n6.out\n7.out\n"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

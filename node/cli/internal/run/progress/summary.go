@@ -141,7 +141,7 @@ func (e *summary) text(width int) string {
 		if e.hasFiles {
 			b.WriteString(jobs.Plural(e.sum.Done, "file") + ", ")
 		}
-		b.WriteString(humanize.IBytes(uint64(max(e.sum.Bytes, 0))))
+		b.WriteString(humanize.IBytes(uint64(max(e.sum.Bytes, 0))) + " of output")
 	}
 	if e.sum.Before > 0 {
 		fmt.Fprintf(&b, ", %s from an earlier run", jobs.Commas(int64(e.sum.Before)))
