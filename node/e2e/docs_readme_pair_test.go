@@ -154,9 +154,9 @@ func (p *readmePair) awaitBusyScreens(n *harness.Node, open, completed int) {
 	}
 	lanes := p.fleet(n).Instances[0].Lanes
 	for _, name := range workers {
-		p.awaitScreen(n, "fleet ls", fmt.Sprintf(`%s +working +\w.* %d/%[2]d `, name, lanes))
+		p.awaitScreen(n, "fleet ls", fmt.Sprintf(`%s +working +%d/%[2]d `, name, lanes))
 	}
-	p.awaitScreen(n, "fleet explain --limit 1", `hold at 2: the backlog.* needs [1-9]`)
+	p.awaitScreen(n, "fleet explain --limit 1", `no change: the backlog.* needs [1-9]`)
 	p.awaitScreen(n, "status", fmt.Sprintf(`WORKERS\n *%d +%d +%d +0 +0 +2 cores`, open-2*lanes, 2*lanes, completed))
 }
 
@@ -179,7 +179,7 @@ func TestDocs_readmePair(t *testing.T) {
 	p.awaitBusyScreens(p.b, len(endless), len(files))
 
 	p.runThrough("kill -9")
-	p.awaitScreen(p.b, "status", `Node a has been unreachable`)
+	p.awaitScreen(p.b, "status", `Node a has been down`)
 	harness.PollSlowly(t, harness.UpTimeout, "node b scales the fleet", func() string {
 		if last := p.fleet(p.b).Decisions[0]; !last.Leader {
 			return "its last decision is: " + last.Why

@@ -47,7 +47,7 @@ func TestDocs_readmeFirstScreen(t *testing.T) {
 
 	worker := "cd " + shellWord(harness.RepoPath(".")) + "; exec env " + strings.TrimSuffix(commandWith(".work("), "&")
 	harness.Launch(t, "worker", "env", "WORKMANAGER_NODE="+n.URL(""), "bash", "-c", worker)
-	if got := shell(greet); string(got) != "Hello, Ann" {
+	if got := shell(greet); string(got) != "Hello, Ann\n" {
 		t.Errorf("%s printed %q", greet, got)
 	}
 

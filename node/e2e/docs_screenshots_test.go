@@ -116,7 +116,7 @@ func TestScreenshots_fleet(t *testing.T) {
 	shoot := func(name string) { t.Helper(); b.shoot(dir, name) }
 	b.phone(false)
 	b.dark(false)
-	b.until(20*time.Second, "#decisions", "hold at 0")
+	b.until(20*time.Second, "#decisions", "no change")
 	var lines strings.Builder
 	for i := range 400 {
 		fmt.Fprintf(&lines, "{\"data\":\"%s\",\"iterations\":%d}\n", "YWJj"+fmt.Sprintf("%04d", i), 60_000_000+i*500)

@@ -282,7 +282,7 @@ func TestDashboard_pages(t *testing.T) {
 
 	run("a lost node is said", func(t *testing.T) {
 		p.b.Kill()
-		b.until(30*time.Second, "#forecast-text", "Node b has been unreachable for", "still accepts jobs")
+		b.until(30*time.Second, "#forecast-text", "Node b has been down for", "still accepts jobs")
 		b.open("#/machines")
 		b.says("#nodes-table tbody td:nth-child(3)", "down")
 		b.holds(10*time.Second, `!document.querySelector("#nodes-table tbody td:nth-child(2) .bad")`) // the column of this node
@@ -292,7 +292,7 @@ func TestDashboard_pages(t *testing.T) {
 		p.b.up()
 		b.open("#/machines")
 		b.until(time.Minute, "#nodes-table", "in sync", "up to date")
-		b.holds(30*time.Second, `!document.querySelector("#forecast-text").innerText.includes("unreachable")`)
+		b.holds(30*time.Second, `!document.querySelector("#forecast-text").innerText.includes("has been down")`)
 	})
 
 	more("an answer that stopped coming is dimmed, and comes back", func(t *testing.T) {

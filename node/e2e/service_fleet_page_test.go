@@ -20,8 +20,8 @@ func TestFleet_page(t *testing.T) {
 	heavy(t)
 	f := newFleetNode(t, "--max-workers", "2", "--drain-seconds", "2")
 	b := browse(t, f.URL("/#/machines"))
-	b.until(20*time.Second, "#fleet", "0 running, of at most 2", "No instance is running", "The first is launched when jobs are queued")
-	b.until(20*time.Second, "#decisions", "hold at 0", "nothing is queued or running")
+	b.until(20*time.Second, "#fleet", "0 running, of at most 2", "No worker is running", "The first is launched when jobs are queued")
+	b.until(20*time.Second, "#decisions", "no change", "nothing is queued or running")
 
 	var long []string
 	for i := range 30 { // more than the lanes of two workers would take at once
@@ -29,9 +29,9 @@ func TestFleet_page(t *testing.T) {
 	}
 	is := f.state(40*time.Second, "two workers are at work", func(is []api.Instance) bool { return len(working(is)) == 2 })
 	for _, i := range is {
-		// Its state, jobs, rate, age and price: n/a and not $0, for nobody knows it.
+		// Its state, jobs and rate, and then its actions: a process has no price.
 		b.holds(20*time.Second, `(() => { const cells = [...document.querySelectorAll("#fleet tbody tr")].find((r) => r.querySelector("code").textContent === `+quoted(i.ID)+`)?.querySelectorAll("td");
-			return cells && cells[0].innerText.includes("working") && +cells[1].innerText > 0 && /^[\d.,]+( [kMG])?$/.test(cells[2].innerText) && / s$/.test(cells[3].innerText) && cells[4].innerText === "n/a"; })()`)
+			return cells && cells[0].innerText.includes("working") && +cells[1].innerText > 0 && /^[\d.,]+( [kMG])?$/.test(cells[2].innerText) && cells.length === 4; })()`)
 	}
 	b.until(10*time.Second, "#fleet", "2 running, of at most 2", is[0].Address)
 	b.until(10*time.Second, "#decisions", "launch", "the backlog needs", "launch into slot 0 (process): "+is[0].ID)
@@ -51,7 +51,7 @@ func TestFleet_page(t *testing.T) {
 	b.until(10*time.Second, "dialog[open]", "Stop all 2", "Nothing is launched until")
 	b.do(chromedp.Click("dialog[open] .danger"))
 	b.until(20*time.Second, "#fleet", "Launches are paused: an operator asked for it")
-	b.until(40*time.Second, "#fleet", "0 running, of at most 2", "No instance is running")
+	b.until(40*time.Second, "#fleet", "0 running, of at most 2", "No worker is running")
 	b.until(20*time.Second, "#forecast-text", "30 jobs queued, and no worker is connected")
 	b.until(10*time.Second, "#forecast-reason", "an operator asked for it", "Resume launches under Machines")
 	if left := f.alive(); len(left) > 0 {
@@ -88,5 +88,5 @@ func TestFleet_page(t *testing.T) {
 	}
 	b.until(30*time.Second, "#forecast-text", "Nothing queued")
 	harness.Poll(t, 60*time.Second, "all workers are gone", func() string { return strings.Join(f.alive(), " ") })
-	b.until(20*time.Second, "#fleet", "No instance is running")
+	b.until(20*time.Second, "#fleet", "No worker is running")
 }
