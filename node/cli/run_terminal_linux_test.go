@@ -45,7 +45,7 @@ in a
 in b
 c
 in 東京
-3 of 4 done *: 22 B. 1 failed:
+3 of 4 done *: 22 B of output. 1 failed:
 
   fails  exit 4
       why
