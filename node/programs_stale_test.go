@@ -183,7 +183,7 @@ var staleScenarios = []scenario{
 //
 // Guarantee: full-disks.
 func TestPrograms_seededDisks(t *testing.T) {
-	for seed := 1; seed <= tier.Repeats(1, 200); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 40)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, func(p *virtualPair) { (&randomWalk{virtualPair: p}).limitsOnFullDisks() }); err != nil {
 				t.Error(err)

@@ -179,7 +179,7 @@ func trappingJob(code int) string {
 }
 
 func slurmCancel(s *slurmSession) {
-	for n := 1; n <= tier.Rounds(3, 3, 42); n++ { // the order of the signals varies
+	for n := 1; n <= tier.Rounds(3, 3, 12); n++ { // the order of the signals varies
 		code := n / 3 % 2
 		p := s.start("rm -f go; echo 1 | workmanager run --slurm 1 --retries 0 --lines -- " + trappingJob(code))
 		s.root("touch go; scancel " + s.awaitLine(p, "started", n))

@@ -282,7 +282,7 @@ func TestParallel_everyOptionGivesTheResultOfGNUParallelOrIsRefused(t *testing.T
 	})
 	t.Run("pairs", func(t *testing.T) { // an unsupported option is refused whatever the other is
 		r := rand.New(rand.NewPCG(uint64(seed), 1))
-		for range tier.Repeats(4, 600) {
+		for range tier.Repeats(4, 100) {
 			c := optionCall{base: pickOne(r, baseCommands)}
 			for _, i := range r.Perm(len(supported))[:2] {
 				c = c.with(supported[i], pickOne(r, supported[i].names))

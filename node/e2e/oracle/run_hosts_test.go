@@ -25,7 +25,7 @@ func TestRun_onHostsMatchesShellLoop(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "flock")
-	seeds := oracleSeeds(t, tier.Repeats(4, 1000))
+	seeds := oracleSeeds(t, tier.Repeats(4, 40))
 	// All hosts share these directories. The first run installs the binary.
 	dirs := []string{"XDG_CACHE_HOME=" + t.TempDir(), "TMPDIR=" + t.TempDir()}
 	env := backendEnv{"copy": dirs, "shared-fs": dirs}

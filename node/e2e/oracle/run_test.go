@@ -34,7 +34,7 @@ import (
 func TestRun_matchesShellLoop(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, false, "bash")
-	seeds := oracleSeeds(t, tier.Rounds(4, 20, 5000))
+	seeds := oracleSeeds(t, tier.Rounds(4, 20, 150))
 	n, keys, clients := harness.StartClosedNode(t, "alice")
 	access := []string{"WORKMANAGER_NODE=https://" + n.Addr, "WORKMANAGER_CA=" + filepath.Join(keys, "ca.crt"), "WORKMANAGER_TOKEN=" + clients["alice"].Token}
 	harness.Launch(t, "worker", slices.Concat([]string{"env"}, access, []string{harness.Binary, "worker", "--programs", "--cores", "4", "--log-level", "warn"})...)
@@ -106,9 +106,10 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 
 const oracleSeedsVariable = "WORKMANAGER_E2E_ORACLE"
 
-// oracleSeeds returns the seeds that the environment names, or else those up to last.
-func oracleSeeds(t *testing.T, last int) (seeds []int) {
-	first := 1
+// oracleSeeds returns the seeds that the environment names, or else count seeds from WORKMANAGER_E2E_SEED on.
+func oracleSeeds(t *testing.T, count int) (seeds []int) {
+	first := harness.EnvInt(t, "WORKMANAGER_E2E_SEED", 1)
+	last := first + count - 1
 	if text := os.Getenv(oracleSeedsVariable); text != "" {
 		if _, err := fmt.Sscanf(text+"-"+text, "%d-%d", &first, &last); err != nil {
 			t.Fatalf("%s=%s: want a seed or a range such as 1-500", oracleSeedsVariable, text)

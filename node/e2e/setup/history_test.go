@@ -35,7 +35,7 @@ import (
 func TestDeploy_historiesConverge(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for i := range tier.Repeats(1, 30) {
+	for i := range tier.Repeats(1, len(accountChanges)) {
 		t.Run(strconv.Itoa(i+1), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, accountChanges[i%len(accountChanges)])
