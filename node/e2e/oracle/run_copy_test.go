@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"workmanager/jobs/jobstest"
 )
 
 // This file is the oracle's model of a job on a host.
@@ -159,11 +161,11 @@ func (m *oracleModel) placeReturned(p *prediction, name string, files map[string
 func (m *oracleModel) removeReturned(name, suffix string, again map[string]string) {
 	for path, r := range m.returned {
 		rel, err := filepath.Rel(m.loop.abs("."), path)
-		m.loop.must(err)
+		jobstest.Check(m.loop.t, err)
 		stem, hasSuffix := strings.CutSuffix(rel, suffix)
 		_, isReturnedAgain := again[stem]
 		if r.job == m.jobID(name) && filepath.IsLocal(rel) && hasSuffix && !isReturnedAgain && m.loop.file(rel).time == r.time {
-			m.loop.must(os.Remove(path))
+			jobstest.Check(m.loop.t, os.Remove(path))
 		}
 	}
 }
@@ -183,6 +185,6 @@ func (m *oracleModel) placeFailed(name string, files map[string]string) {
 // receive replaces a file with a new one, so a returned input has not grown in place (rule 3).
 func (m *oracleModel) receive(name, path, content string) {
 	m.loop.write(path+".new", content)
-	m.loop.must(os.Rename(m.loop.abs(path+".new"), m.loop.abs(path)))
+	jobstest.Check(m.loop.t, os.Rename(m.loop.abs(path+".new"), m.loop.abs(path)))
 	m.returned[m.loop.abs(path)] = returnedFile{m.jobID(name), m.loop.clock}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node/run/journal"
 )
 
@@ -67,21 +68,21 @@ func (o *oracleTree) ageState(age time.Duration) {
 		return
 	}
 	var paths []string
-	o.must(filepath.WalkDir(state, func(path string, _ fs.DirEntry, err error) error {
+	jobstest.Check(o.t, filepath.WalkDir(state, func(path string, _ fs.DirEntry, err error) error {
 		paths = append(paths, path)
 		return err
 	}))
 	for _, path := range paths { // a directory precedes its files
 		info, err := os.Stat(path)
-		o.must(err)
+		jobstest.Check(o.t, err)
 		isResultLog := filepath.Dir(filepath.Dir(path)) == filepath.Join(state, "results")
 		if isResultLog || info.Name() == "journal" {
 			frames, err := os.ReadFile(path)
-			o.must(err)
+			jobstest.Check(o.t, err)
 			ageFrames(frames, age)
-			o.must(os.WriteFile(path, frames, 0o600))
+			jobstest.Check(o.t, os.WriteFile(path, frames, 0o600))
 		}
-		o.must(os.Chtimes(path, time.Time{}, info.ModTime().Add(-age)))
+		jobstest.Check(o.t, os.Chtimes(path, time.Time{}, info.ModTime().Add(-age)))
 		if isResultLog {
 			o.ageLogName(path, age)
 		}
@@ -93,8 +94,8 @@ func (o *oracleTree) ageLogName(path string, age time.Duration) {
 	const layout = "20060102T150405.000000"
 	dir, name := filepath.Split(path)
 	began, err := time.Parse(layout, name[:len(layout)])
-	o.must(err)
-	o.must(os.Rename(path, dir+began.Add(-age).Format(layout)+name[len(layout):]))
+	jobstest.Check(o.t, err)
+	jobstest.Check(o.t, os.Rename(path, dir+began.Add(-age).Format(layout)+name[len(layout):]))
 }
 
 // ageFrames changes the times of the records and attempts in a file of package journal, whose encode.go has the format.

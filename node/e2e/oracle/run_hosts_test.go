@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -233,7 +234,7 @@ func (s scenario) blockCommand(wait string) string {
 func (o *oracleTree) endFrozenHost() {
 	if pid, err := strconv.Atoi(strings.TrimSpace(o.file("../ctl/frozen").content)); err == nil {
 		_ = syscall.Kill(pid, syscall.SIGKILL) // it is stopped, so the ID is still its own
-		o.must(os.Remove(o.abs("../ctl/frozen")))
+		jobstest.Check(o.t, os.Remove(o.abs("../ctl/frozen")))
 	}
 }
 

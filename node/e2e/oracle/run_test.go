@@ -267,7 +267,7 @@ func playRun(m *oracleModel, truth *oracleTruth, actual *oracleTree, e oracleEve
 	}
 	if e.losesLink() {
 		actual.write("../ctl/host", hostScript(e))
-		actual.must(os.RemoveAll(actual.abs("../ctl/pipe")))
+		jobstest.Check(actual.t, os.RemoveAll(actual.abs("../ctl/pipe")))
 		defer actual.endFrozenHost()
 		script = fmt.Sprintf("rm -f $CTL/pipe; cat >$CTL/host <<'END'\n%s\nEND\n%s", hostScript(e), script)
 	}
@@ -331,13 +331,6 @@ type oracleFile struct {
 
 func (f oracleFile) exists() bool { return f.info != nil }
 
-func (o *oracleTree) must(err error) {
-	if err != nil {
-		o.t.Helper()
-		o.t.Fatal(err)
-	}
-}
-
 func (o *oracleTree) abs(path string) string {
 	dir, rest, _ := strings.Cut(filepath.Join(o.dir, path), "/")
 	return filepath.Join(o.root, dir+o.suffixes[dir], rest)
@@ -349,15 +342,15 @@ func (o *oracleTree) file(path string) oracleFile {
 		return oracleFile{}
 	}
 	content, err := os.ReadFile(o.abs(path))
-	o.must(err)
+	jobstest.Check(o.t, err)
 	return oracleFile{info, string(content), info.ModTime().Unix()}
 }
 
 func (o *oracleTree) write(path, content string) {
-	o.must(os.MkdirAll(filepath.Dir(o.abs(path)), 0o700))
-	o.must(os.WriteFile(o.abs(path), []byte(content), 0o600))
+	jobstest.Check(o.t, os.MkdirAll(filepath.Dir(o.abs(path)), 0o700))
+	jobstest.Check(o.t, os.WriteFile(o.abs(path), []byte(content), 0o600))
 	o.clock++
-	o.must(os.Chtimes(o.abs(path), time.Time{}, time.Unix(o.clock, 0)))
+	jobstest.Check(o.t, os.Chtimes(o.abs(path), time.Time{}, time.Unix(o.clock, 0)))
 }
 
 // copyFrom copies those of the files that another tree has. All become executable.
@@ -365,7 +358,7 @@ func (o *oracleTree) copyFrom(other *oracleTree, paths []string) {
 	for _, path := range paths {
 		if f := other.file(path); f.exists() {
 			o.write(path, f.content)
-			o.must(os.Chmod(o.abs(path), 0o700))
+			jobstest.Check(o.t, os.Chmod(o.abs(path), 0o700))
 		}
 	}
 }
@@ -373,7 +366,7 @@ func (o *oracleTree) copyFrom(other *oracleTree, paths []string) {
 // paths returns the files of both working directories, relative to the current one.
 func (o *oracleTree) paths() []string {
 	var paths []string
-	o.must(fs.WalkDir(os.DirFS(o.root), ".", func(path string, d fs.DirEntry, err error) error {
+	jobstest.Check(o.t, fs.WalkDir(os.DirFS(o.root), ".", func(path string, d fs.DirEntry, err error) error {
 		if path == "ctl" || path == "state" {
 			return fs.SkipDir
 		}
@@ -392,7 +385,7 @@ func (o *oracleTree) tick() {
 	o.clock++
 	for _, path := range o.paths() {
 		if o.file(path).time > o.clock {
-			o.must(os.Chtimes(o.abs(path), time.Time{}, time.Unix(o.clock, 0)))
+			jobstest.Check(o.t, os.Chtimes(o.abs(path), time.Time{}, time.Unix(o.clock, 0)))
 		}
 	}
 }
@@ -400,7 +393,7 @@ func (o *oracleTree) tick() {
 // awaitNewTimestamp waits until a write gets a later mtime than all earlier writes.
 func (o *oracleTree) awaitNewTimestamp() {
 	now := func() time.Time {
-		o.must(os.WriteFile(o.abs("../ctl/clock"), []byte("x"), 0o600))
+		jobstest.Check(o.t, os.WriteFile(o.abs("../ctl/clock"), []byte("x"), 0o600))
 		return o.file("../ctl/clock").info.ModTime()
 	}
 	start := now()
@@ -482,7 +475,7 @@ func (o *oracleTree) execute(s scenario, name string, env ...string) (stdout str
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	out, err := cmd.Output()
 	if err == nil && s.is("child", "daemon") {
-		o.must(syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL))
+		jobstest.Check(o.t, syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL))
 	}
 	o.tick()
 	return string(out), err == nil
@@ -499,10 +492,10 @@ func (o *oracleTree) invoke(args []string, stdin string, signal syscall.Signal, 
 	cmd.WaitDelay = time.Second // a killed run's jobs may hold the pipes
 	gatePath := o.abs("../ctl/gate")
 	if signal != 0 {
-		o.must(syscall.Mkfifo(gatePath, 0o600))
+		jobstest.Check(o.t, syscall.Mkfifo(gatePath, 0o600))
 		defer os.Remove(gatePath)
 	}
-	o.must(cmd.Start())
+	jobstest.Check(o.t, cmd.Start())
 	exited := make(chan struct{})
 	go func() {
 		defer close(exited)
@@ -522,7 +515,7 @@ func (o *oracleTree) invoke(args []string, stdin string, signal syscall.Signal, 
 	}
 	<-exited
 	if gate != nil {
-		o.must(gate.Close()) // a job that outlived the run exits
+		jobstest.Check(o.t, gate.Close()) // a job that outlived the run exits
 	}
 	return o.respell(out.String()), log.String(), cmd.ProcessState.ExitCode()
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 )
 
@@ -69,7 +70,7 @@ func (t *oracleTruth) compare(e oracleEvent, names []string, stdout string) stri
 	clean := newOracleTree(t.actual.t)
 	clean.lr, clean.function = t.actual.lr, t.actual.function
 	clean.write("../ctl/fault", t.faultScript(oracleEvent{}))
-	clean.must(os.Mkdir(clean.abs(outsideDir), 0o700))
+	jobstest.Check(clean.t, os.Mkdir(clean.abs(outsideDir), 0o700))
 	clean.copyFrom(t.actual, []string{"step", venvPython, ".venv/lib/package"})
 	for _, name := range slices.DeleteFunc(slices.Clone(names), t.isExcused) {
 		clean.copyFrom(t.actual, []string{t.path("input", name), t.path("second", name)})

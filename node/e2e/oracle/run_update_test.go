@@ -4,6 +4,8 @@ import (
 	"maps"
 	"os"
 	"slices"
+
+	"workmanager/jobs/jobstest"
 )
 
 // This file is the oracle's model of --update (rule 10).
@@ -216,7 +218,7 @@ func (m *oracleModel) setAsideDoubtfulResults(p *prediction, name string) {
 	for _, path := range m.declaredResults(name) {
 		if m.isDoubtful(path) {
 			m.backUp(p, path)
-			m.loop.must(os.Remove(m.loop.abs(path)))
+			jobstest.Check(m.loop.t, os.Remove(m.loop.abs(path)))
 		}
 	}
 }
