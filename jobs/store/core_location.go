@@ -1,17 +1,12 @@
 package store
 
 import (
-	"context"
-	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"io/fs"
 	"log/slog"
 	"os"
 	"sync"
 	"time"
-
-	"workmanager/jobs/store/internal/datadir"
 )
 
 // locationWatch detects that the database or its WAL was deleted, renamed or replaced. SQLite keeps writing to the open
@@ -80,42 +75,4 @@ func (l *locationWatch) update(f *watchedFile) {
 		l.log.Info("a file of the database is back at its path", "file", f.path)
 	}
 	f.isMoved = isMoved
-}
-
-// readConnector opens the read-only connections. It opens none while the database is not at its path, since the
-// connection would read another file for as long as it stays in the pool.
-type readConnector struct {
-	driver.Connector
-	location *locationWatch
-}
-
-func (c readConnector) Connect(ctx context.Context) (driver.Conn, error) {
-	if err := c.location.checkNow(); err != nil {
-		return nil, err
-	}
-	return c.Connector.Connect(ctx)
-}
-
-// openReaders creates the pool of read-only connections.
-func (s *core) openReaders(path string) error {
-	connector, err := datadir.NewConnector(s.dsn(path, "&mode=ro&_pragma=query_only(1)"))
-	if err != nil {
-		return err
-	}
-	s.read = sql.OpenDB(readConnector{connector, &s.location})
-	s.read.SetMaxOpenConns(readers)
-	s.read.SetMaxIdleConns(readers)
-	return nil
-}
-
-// connectReaders opens all connections of the pool, so that reads still work once the database has left its path.
-func (s *core) connectReaders(ctx context.Context) error {
-	for range readers {
-		conn, err := s.read.Conn(ctx)
-		if err != nil {
-			return err
-		}
-		defer conn.Close() // held until all are open, since the pool would reuse an idle one
-	}
-	return nil
 }

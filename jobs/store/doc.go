@@ -54,6 +54,7 @@
 //	core_writer.go             the single writer, group commit, and Store.Run
 //	core_background.go         paces background writes
 //	core_conn.go               the writing connection and its statements
+//	core_readers.go            the pool of read-only connections
 //	core_query.go              reads on the read-only connections
 //	core_row.go                the columns of the table jobs
 //	core_counts.go             the counters of jobs by state

@@ -181,14 +181,8 @@ func (s *Store) open(ctx context.Context) error {
 	if err := s.w.start(ctx, path, version); err != nil {
 		return err
 	}
-	if err := s.openReaders(path); err != nil {
-		return fmt.Errorf("open database for reading: %w", err)
-	}
-	if s.opt.Journals == nil { // the private node relies on its Owner instead
-		s.location.watch(path, s.opt.Log)
-		if err := s.connectReaders(ctx); err != nil {
-			return wrapOpenError(path, err)
-		}
+	if err := s.openReaders(ctx, path); err != nil {
+		return wrapOpenError(path, err)
 	}
 	if _, err := s.prepared(getSQL); err != nil {
 		return wrapOpenError(path, err)
