@@ -29,9 +29,9 @@ func TestFleet_page(t *testing.T) {
 	}
 	is := f.state(40*time.Second, "two workers are at work", func(is []api.Instance) bool { return len(working(is)) == 2 })
 	for _, i := range is {
-		// Its state, jobs and rate, and then its actions: a process has no price.
+		// Its state and jobs, and then its actions: a process has no price.
 		b.holds(20*time.Second, `(() => { const cells = [...document.querySelectorAll("#fleet tbody tr")].find((r) => r.querySelector("code").textContent === `+quoted(i.ID)+`)?.querySelectorAll("td");
-			return cells && cells[0].innerText.includes("working") && +cells[1].innerText > 0 && /^[\d.,]+( [kMG])?$/.test(cells[2].innerText) && cells.length === 4; })()`)
+			return cells && cells[0].innerText.includes("working") && +cells[1].innerText > 0 && cells.length === 3; })()`)
 	}
 	b.until(10*time.Second, "#fleet", "2 running, of at most 2", is[0].Address)
 	b.until(10*time.Second, "#decisions", "launch", "the backlog needs", "launch into slot 0 (process): "+is[0].ID)

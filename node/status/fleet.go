@@ -55,13 +55,18 @@ func describeBooting(s *api.Status) string {
 
 func hasNoFleet(f *api.FleetStatus) bool { return f.Kind == fleet.None || f.Kind == "" }
 
-// isAwaitingScheduler reports whether the scheduler has yet to see the queued work.
+// isAwaitingScheduler reports whether the scheduler has yet to act on the queued work.
 func isAwaitingScheduler(s *api.Status) bool {
 	f := &s.Fleet
 	if hasNoFleet(f) || f.Paused != "" || s.OldestQueuedAt == nil || s.Now.Sub(*s.OldestQueuedAt) > stallThreshold {
 		return false
 	}
-	return len(f.Decisions) == 0 || f.Decisions[0].LastAt.Before(*s.OldestQueuedAt)
+	if len(f.Decisions) == 0 {
+		return true
+	}
+	d := f.Decisions[0]
+	isAwaitingLeader := !d.Leader && d.Held == "" && countBooting(s) == 0 // as in a pair that has just started
+	return isAwaitingLeader || d.LastAt.Before(*s.OldestQueuedAt)
 }
 
 // noWorkerReason explains why no worker is connected and suggests a fix.

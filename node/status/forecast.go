@@ -131,7 +131,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	if s.Queued > 0 { // with an empty queue, new jobs delay nothing
 		left = s.RemainingIterations / net
 	}
-	reason := rates + " " + formatSI(s.RemainingIterations) + " iterations left at " + formatSI(speed) + "/s."
+	reason := rates + " " + formatSI(s.RemainingIterations) + " iterations left."
 	if serial > 1.2*left && serial > 10 {
 		reason += " The longest job alone takes " + formatEstimate(serial) + ": a chain is serial, so more workers would not help."
 	}

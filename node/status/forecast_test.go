@@ -74,6 +74,10 @@ func TestForecast(t *testing.T) {
 			fleet(api.FleetStatus{Max: 8, Decisions: refused})(s)
 			s.Workers, s.OldestQueuedAt = 0, &at
 		}), forecastInput{}, "starting", "12,470 jobs queued, waiting for the scheduler", "No worker is connected yet.", 0},
+		"no node leads yet": {work(func(s *api.Status) {
+			fleet(api.FleetStatus{Max: 8, Decisions: []api.FleetDecision{{LastAt: now, Want: 4}}})(s)
+			s.Workers, s.OldestQueuedAt = 0, api.Instant(now.Add(-3*time.Second))
+		}), forecastInput{}, "starting", "12,470 jobs queued, waiting for the scheduler", "No worker is connected yet.", 0},
 		"new, no worker":         {&api.Status{Now: now}, forecastInput{}, "idle", "Nothing queued", "No worker is connected: a new job would wait. Start a worker with 'workmanager worker --node URL'", 0},
 		"only programs have run": {&api.Status{Now: now, Workers: 2}, forecastInput{hasPrograms: true}, "idle", "Nothing queued", "", 0},
 		"private node":           {&api.Status{Now: now, Private: true}, forecastInput{}, "idle", "Nothing queued", "", 0},
@@ -96,15 +100,15 @@ func TestForecast(t *testing.T) {
 		"only the peer makes progress": {work(nil), forecastInput{local: queue.Flow{Idle: 4 * time.Minute}, peer: queue.Flow{Iterations: 1e6, Over: time.Minute}}, "draining",
 			"12,480 jobs left, about 3.5 h", "", 12480},
 		"measuring": {work(nil), forecastInput{}, "measuring", "12,470 jobs queued, measuring", "No rate is known yet.", 0},
-		"draining":  {work(nil), steady, "draining", "12,480 jobs left, about 35 min", "6.3/s completed, 0.4/s arriving, 5 cores. 12.5 G iterations left at 6.30 M/s.", 12480e6 / 5.9e6},
+		"draining":  {work(nil), steady, "draining", "12,480 jobs left, about 35 min", "6.3/s completed, 0.4/s arriving, 5 cores. 12.5 G iterations left.", 12480e6 / 5.9e6},
 		"draining, target met": {work(fleet(api.FleetStatus{DrainSeconds: 2400, Max: 8, Have: 5})), steady, "draining", "12,480 jobs left, about 35 min",
-			"6.3/s completed, 0.4/s arriving, 5 cores. 12.5 G iterations left at 6.30 M/s. No more workers are needed to finish within 40 min.", 12480e6 / 5.9e6},
+			"6.3/s completed, 0.4/s arriving, 5 cores. 12.5 G iterations left. No more workers are needed to finish within 40 min.", 12480e6 / 5.9e6},
 		"draining, target met at the maximum": {work(fleet(api.FleetStatus{DrainSeconds: 2400, Max: 5, Have: 5})), steady, "draining", "12,480 jobs left, about 35 min",
-			"6.3/s completed, 0.4/s arriving, 5 cores. 12.5 G iterations left at 6.30 M/s. The fleet is at its maximum of 5.", 12480e6 / 5.9e6},
+			"6.3/s completed, 0.4/s arriving, 5 cores. 12.5 G iterations left. The fleet is at its maximum of 5.", 12480e6 / 5.9e6},
 		"the pair": {work(nil), forecastInput{local: steady.local, peer: steady.local}, "draining", "12,480 jobs left, about 18 min", "12.6/s completed, 0.8/s arriving", 12480e6 / 11.8e6},
 		"one long chain": {work(func(s *api.Status) { s.Queued, s.Leased, s.RemainingIterations = 0, 3, 6e8 }),
 			forecastInput{local: queue.Flow{Iterations: 3e6, Completed: 0.1, Over: time.Minute}, longestRemaining: 5e8, jobRate: 1e6}, "draining", "3 jobs left, about 8.3 min",
-			"0.1/s completed, 0/s arriving, 5 cores. 600 M iterations left at 3.00 M/s. The longest job alone takes 8.3 min: a chain is serial", 500},
+			"0.1/s completed, 0/s arriving, 5 cores. 600 M iterations left. The longest job alone takes 8.3 min: a chain is serial", 500},
 		"holding": {work(nil), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 6, Incoming: 6e6, Over: time.Minute}}, "holding",
 			"12,470 jobs queued, not shrinking: jobs arrive as fast as they complete", "More workers are needed. 6/s completed, 6/s arriving", 0},
 		"growing": {work(nil), forecastInput{local: queue.Flow{Iterations: 6e6, Completed: 6, Arriving: 18, Incoming: 18e6, Over: time.Minute}}, "growing",

@@ -121,7 +121,7 @@ export function Workers({ s }) {
       </table>
     <//>${list.length > 50 ? html`<p class="hint">Showing 50 of ${count(list.length)}.</p>` : null}`
     : here ? html`<p class="live">${plural(here, "core")} connected here. Only operators can see the list.</p>`
-    : html`<p class="empty">No hash worker is connected to this node. ${s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
+    : html`<p class="empty">No hash worker is connected to this node. ${s.peer.workers ? `See node ${s.peer.node}.` : s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
   <//>`;
 }
 
@@ -195,19 +195,19 @@ export function Fleet({ s }) {
     : n ? html`<${Scroll} label="Table of the fleet" tall>
       <table class="live">
         <caption class="hidden">The fleet's workers</caption>
-        <thead><tr><th scope="col">Worker</th><th scope="col">State</th><th scope="col" class="num">Jobs</th><th scope="col" class="num">Iterations/s</th>${pays && html`<th scope="col" class="num">Age</th><th scope="col" class="num">$/h</th>`}${operator ? html`<th scope="col">Actions</th>` : null}</tr></thead>
+        <thead><tr><th scope="col">Worker</th><th scope="col">State</th><th scope="col" class="num">Jobs</th>${pays && html`<th scope="col" class="num">Age</th><th scope="col" class="num">$/h</th>`}${operator ? html`<th scope="col" class="num">Actions</th>` : null}</tr></thead>
         <tbody>${f.instances.slice(0, 100).map((i) => {
           const [m, level] = phases[i.state] ?? ["○", "soft"];
           return html`<tr key=${i.id}><th scope="row"><code>${i.id}</code><br /><span class="soft">${i.type}${i.spot ? " Spot" : ""} ${i.zone} ${i.address} ${i.handlers}</span></th>
             <td><span class=${level}><span aria-hidden="true">${m}</span> ${i.state}</span></td>
-            <td class="num">${count(i.leases)}</td><td class="num">${i.leases > 0 && i.rate > 0 ? short(i.rate) : "–"}</td>
+            <td class="num">${count(i.leases)}</td>
             ${pays && html`<td class="num">${i.launched_at ? age(seconds(s.now) - seconds(i.launched_at)) : "–"}</td>
             <td class="num">${i.price_per_hour == null ? "n/a" : money(i.price_per_hour)}</td>`}
             ${operator ? html`<td class="acts">${button("Drain", () => asks.drain(i), i.id)} ${button("Terminate", () => asks.end(i), i.id)}</td>` : null}</tr>`;
         })}</tbody>
       </table>
     <//>${n > 100 ? html`<p class="hint">Showing 100 of ${count(n)}.</p>` : null}`
-    : html`<p class="empty">No worker is running${pays ? ", so workers cost nothing" : ""}.${f.paused || problems.length ? "" : ` The first is launched when jobs are queued, ready in about ${about(f.boot_seconds)}.`}</p>`}
+    : html`<p class="empty">No worker is running${pays ? ", so workers cost nothing" : ""}.${f.paused || s.queued || problems.length ? "" : ` The first is launched when jobs are queued, ready in about ${about(f.boot_seconds)}.`}</p>`}
     <p class="hint" id="stop-paying">${pays ? html`List prices, EC2 only, volumes not counted. <strong>To stop paying:</strong> ` : ""}${n && operator ? html`<em>Stop all</em> terminates the workers; idle workers terminate automatically. ` : ""}${pays ? html`<code>scripts/teardown.sh</code> terminates the nodes too.` : ""}</p>
     <${Ask} ask=${ask} close=${() => setAsk(null)} />
   <//>`;

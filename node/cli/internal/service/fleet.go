@@ -88,9 +88,9 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 // fleetTable returns the table of "fleet ls". For local processes, it has only what their workers report, which both
 // nodes know.
 func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][]any) {
-	header = []string{"INSTANCE", "STATE", "SLOT", "TYPE", "ZONE", "MARKET", "JOBS/LANES", "RATE", "AGE", "SEEN", "PRICE"}
+	header = []string{"INSTANCE", "STATE", "SLOT", "TYPE", "ZONE", "MARKET", "JOBS/LANES", "AGE", "SEEN", "PRICE"}
 	if fleet.Kind == node.FleetProcess {
-		header = []string{"WORKER", "STATE", "JOBS/LANES", "RATE", "SEEN"}
+		header = []string{"WORKER", "STATE", "JOBS/LANES", "SEEN"}
 	}
 	hasHandlers := slices.ContainsFunc(fleet.Instances, func(i api.Instance) bool { return i.Handlers != "" })
 	if hasHandlers {
@@ -116,10 +116,9 @@ func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][
 			seen = display.Duration(now.Sub(*i.SeenAt)) + " ago"
 		}
 		load := fmt.Sprintf("%d/%d", i.Leases, i.Lanes)
-		rate := formatHashRate(i.Rate, i.Leases)
-		row := []any{i.ID, i.State, slot, cmp.Or(i.Type, "unknown"), i.Zone, market, load, rate, age, seen, formatHourlyPrice(i.PricePerHour)}
+		row := []any{i.ID, i.State, slot, cmp.Or(i.Type, "unknown"), i.Zone, market, load, age, seen, formatHourlyPrice(i.PricePerHour)}
 		if fleet.Kind == node.FleetProcess {
-			row = []any{i.ID, i.State, load, rate, seen}
+			row = []any{i.ID, i.State, load, seen}
 		}
 		if hasHandlers {
 			row = append(row, display.Printable(i.Handlers))

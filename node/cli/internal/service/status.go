@@ -235,7 +235,7 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 		return err
 	}
 	if since := s.HistorySince; since != nil {
-		fmt.Fprintf(stdout, "The history reaches back %s, to %s.\n", display.Duration(max(s.Now.Sub(*since), 0)), since.Local().Format(time.DateTime))
+		fmt.Fprintf(stdout, "The job history reaches back %s, to %s.\n", display.Duration(max(s.Now.Sub(*since), 0)), since.Local().Format(time.DateTime))
 	}
 	if peer.Session != api.SessionNone {
 		if err := printPeer(stdout, s); err != nil {
@@ -259,7 +259,7 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	for i, w := range s.WorkerList {
 		rows[i] = []any{w.Name, w.Cores, w.Lanes, w.Leases, formatHashRate(w.Rate, w.Leases), w.Kernel, w.Version, display.Duration(s.Now.Sub(w.SeenAt)) + " ago"}
 	}
-	return term.PrintTable(stdout, []string{"WORKER", "CORES", "LANES", "JOBS", "RATE", "KERNEL", "VERSION", "SEEN"}, rows)
+	return term.PrintTable(stdout, []string{"HASH WORKER", "CORES", "LANES/CORE", "JOBS", "RATE", "KERNEL", "VERSION", "SEEN"}, rows)
 }
 
 // describeClientLimit describes the calling client's open jobs and their limit.
@@ -299,7 +299,7 @@ func printPeer(stdout io.Writer, s api.Status) error {
 	}
 	return term.PrintTable(stdout,
 		[]string{"PEER", "REPLICATION", "FOR", "UNREPLICATED", "LAG", "BEHIND", "LOCAL COPY", "CLOCK"},
-		[][]any{{cmp.Or(peer.Node, "?"), peer.Session, since, peer.UnderReplicated, formatLag(peer), behind, copied, clock}})
+		[][]any{{cmp.Or(peer.Node, "?"), describeSession(peer.Session), since, peer.UnderReplicated, formatLag(peer), behind, copied, clock}})
 }
 
 // maxLag is the largest lag that a node measures, in seconds.
@@ -313,7 +313,7 @@ func formatLag(peer api.PeerStatus) string {
 	return display.Duration(display.Seconds(peer.LagSeconds))
 }
 
-// nodeState returns "healthy" for a node that is up to date and writable, and otherwise describes its state.
+// nodeState returns "current" for a node that is up to date and writable, and otherwise describes its state.
 func nodeState(s api.Status) string {
 	var states []string
 	if !s.Writable {
@@ -322,7 +322,7 @@ func nodeState(s api.Status) string {
 	if s.State != "" && s.State != api.NodeCurrent {
 		states = append(states, s.State)
 	}
-	return cmp.Or(strings.Join(states, ", "), "healthy")
+	return cmp.Or(strings.Join(states, ", "), api.NodeCurrent)
 }
 
 // peerState returns the peer's state as seen from this node.
@@ -335,7 +335,13 @@ func peerState(peer api.PeerStatus) string {
 	case !peer.Heard:
 		return "no gossip"
 	}
-	return "healthy"
+	return describeSession(peer.Session)
+}
+
+// describeSession returns the dashboard's term for a state of replication.
+func describeSession(session string) string {
+	terms := map[string]string{"sync": "in sync", "catchup": "catching up", "connected": "one way only"}
+	return cmp.Or(terms[session], session)
 }
 
 // formatForecast returns the node's forecast, as on the dashboard, with the end time in the local zone.
@@ -370,7 +376,7 @@ func formatEndTime(now, at time.Time) string {
 // kindTable returns the KIND table of "status". It has the column DELAYED only if some kind has delayed jobs, and
 // LIMIT only if some kind has a limit or is fair. Delayed jobs are also counted in QUEUED.
 func kindTable(kinds []api.KindStatus) (head []string, rows [][]any) {
-	head = []string{"KIND", "QUEUED", "RUNNING", "WORKERS", "COMPLETED", "FAILED", "DURATION"}
+	head = []string{"PROGRAM KIND", "QUEUED", "RUNNING", "WORKERS", "COMPLETED", "FAILED", "DURATION"}
 	hasDelayed := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Delayed > 0 })
 	if hasDelayed {
 		head = append(head, "DELAYED")

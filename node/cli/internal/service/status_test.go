@@ -38,7 +38,7 @@ func TestPrintStatus_showsHistoryAndSpaceWarning(t *testing.T) {
 	if err := printStatus(&out, term.FormatTable, s, statusDetails{}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"The history reaches back 40s", "no room.\nTo make room, enlarge the disk."} {
+	for _, want := range []string{"The job history reaches back 40s", "no room.\nTo make room, enlarge the disk."} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
 		}
@@ -81,7 +81,7 @@ func TestPeerTrouble(t *testing.T) {
 		"behind": {func(s *api.Status) { s.Peer.SkewSeconds = -0.5 }, "The clock of b is 500ms behind."},
 		"ahead, when last heard": {func(s *api.Status) { s.Peer.Session, s.Peer.SkewSeconds = "down", 9 },
 			"Node b has been down for 12 s; all jobs of this node are on both disks."},
-		"in step": {func(s *api.Status) { s.Peer.SkewSeconds = -0.4 }, ""},
+		"in sync": {func(s *api.Status) { s.Peer.SkewSeconds = -0.4 }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := strings.Join(doctor.PeerProblems(pairStatus(row.change)), "\n"); got != row.want {
@@ -105,7 +105,7 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		want   []string
 		not    string
 	}{
-		"sync": {nil, []string{"30 5 9 0 0 3 cores for hash jobs", "a healthy 2 ", "b healthy 1 ", "b sync 12s 0 0s 0 complete in step"}, "down"},
+		"sync": {nil, []string{"30 5 9 0 0 3 cores for hash jobs", "a current 2 ", "b in sync 1 ", "b in sync 12s 0 0s 0 complete in sync"}, "down"},
 		"gone": {func(s *api.Status) {
 			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
 			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
@@ -119,23 +119,24 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		"fair": {func(s *api.Status) {
 			s.Kinds = []api.KindStatus{{Kind: "x", Fair: true}, {Kind: "y", Fair: true, Limit: &api.KindLimit{Concurrency: 2}}}
 		}, []string{"LIMIT x 0 0 0 0 0 - fair y", "2 at once, fair"}, ""},
+		"catchup":   {func(s *api.Status) { s.Peer.Session = "catchup" }, []string{"b catching up 1 ", "b catching up 12s"}, "b in sync"},
 		"long gone": {func(s *api.Status) { s.Peer.Session, s.Peer.LagSeconds = "down", 20 }, []string{"b down", "over 20s"}, ""},
 		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 refilling"}, "0 complete"},
-		"current":   {func(s *api.Status) { s.State = api.NodeCurrent }, []string{"a healthy 2 "}, "leases no jobs"},
+		"current":   {func(s *api.Status) { s.State = api.NodeCurrent }, []string{"a current 2 "}, "leases no jobs"},
 		"behind": {func(s *api.Status) {
 			s.State, s.Peer.Stale = api.NodeBehind, "it is catching up"
 			s.Peer.Complete, s.Peer.Behind = false, 7
-		}, []string{"a behind 2 ", "until it has caught up with node b.", "It is catching up.", "up to 7 rows left"}, "a healthy"},
+		}, []string{"a behind 2 ", "until it has caught up with node b.", "It is catching up.", "up to 7 rows left"}, "a current"},
 		"behind and full": {func(s *api.Status) {
 			s.State, s.Peer.Stale, s.Writable = api.NodeBehind, "its disk is full", false
 			s.Peer.Behind, s.Peer.BehindSeconds = 7, 5
 		}, []string{"a read only, behind 2 ", "Its disk is full."}, "still copying"},
 		"behind an unknown peer": {func(s *api.Status) {
 			s.State, s.Peer = api.NodeBehind, api.PeerStatus{Session: "down", Stale: "it has just started"}
-		}, []string{"a behind 3 ", "until it has caught up with the peer."}, "a healthy"},
+		}, []string{"a behind 3 ", "until it has caught up with the peer."}, "a current"},
 		"cut off":                {func(s *api.Status) { s.State, s.Peer.Session = api.NodeAlone, "down" }, []string{"a alone 2 "}, "leases no jobs"},
 		"comparison failed":      {func(s *api.Status) { s.Peer.Compare.Error = "b stopped" }, []string{"failed: b stopped"}, ""},
-		"a worker at both nodes": {func(s *api.Status) { s.Workers, s.State = 2, "healthy" }, []string{"a healthy 2", "see also the status of node b"}, "3 cores"},
+		"a worker at both nodes": {func(s *api.Status) { s.Workers, s.State = 2, api.NodeCurrent }, []string{"a current 2", "see also the status of node b"}, "3 cores"},
 		"alone":                  {func(s *api.Status) { s.Peer, s.Workers = api.PeerStatus{Session: api.SessionNone}, 2 }, []string{"30 5 9 0 0 2 cores"}, "PEER"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -47,8 +47,8 @@ func PeerProblems(s api.Status) []string {
 func DescribeSkew(seconds float64) string {
 	d := display.Seconds(seconds)
 	switch {
-	case d.Abs() < 10*time.Millisecond:
-		return "in step"
+	case d.Abs() < 50*time.Millisecond: // as on the dashboard
+		return "in sync"
 	case d > 0:
 		return display.Duration(d) + " ahead"
 	}
