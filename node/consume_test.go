@@ -11,6 +11,7 @@ import (
 // Both nodes store the results of a key before the response reports durability "both". So a repeated
 // request gets the same results after the first node has died, and concurrent requests agree.
 func TestPull_repeatedKeyReturnsTheSameResults(t *testing.T) {
+	t.Parallel()
 	d := newNodePair(t, false, nil)
 	fill := func() {
 		for _, s := range []*testNode{d.a, d.b} {

@@ -19,6 +19,7 @@ var (
 
 // A doc.go names only files that exist. If it has a map, it names all files of its package.
 func TestFileMaps(t *testing.T) {
+	t.Parallel()
 	comments := map[string]string{} // by directory
 	files := map[string][]string{}  // by directory, without tests and doc.go
 	walk(t, func(name string, f *ast.File) {

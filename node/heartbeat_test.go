@@ -277,6 +277,7 @@ func TestReport_deliveredOutputIsNotStored(t *testing.T) {
 }
 
 func TestLocalJob_keepsItsCommandAndIsNotRetried(t *testing.T) {
+	t.Parallel()
 	d := newNodePair(t, false, func(a, _ *Config) { a.Inbox = t.TempDir() })
 	r, ctx := startRun(d.a, "nap~1", 2), t.Context()
 	id := r.owned[0].ID

@@ -62,6 +62,7 @@ func TestInsecure_warns(t *testing.T) {
 
 // TestHosts: the host names that a node accepts follow from its settings.
 func TestHosts(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "keys")
 	if _, err := keys.Init(dir, []keys.Host{{Node: "a"}}, keys.NodeTTL, time.Now(), func(keys.Made) string { return "" }); err != nil {
 		t.Fatal(err)
@@ -122,6 +123,7 @@ func TestPair_over_TLS(t *testing.T) {
 // TestNode_warns_of_its_address: a certificate without the address that clients use is no
 // error, but nobody can connect.
 func TestNode_warns_of_its_address(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "keys")
 	if _, err := keys.Init(dir, []keys.Host{{Node: "a", Hosts: []string{"a.example.com"}}}, keys.NodeTTL, time.Now(), func(keys.Made) string { return "" }); err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 
 // A node works while the peer is down, and after the peer returns.
 func TestPair_worksWhileThePeerIsDown(t *testing.T) {
+	t.Parallel()
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, nil)
 		theirs := d.enqueue(d.b, 30, 1<<40, jobs.AckDefault)
@@ -101,6 +102,7 @@ func TestPair_worksWhileThePeerIsDown(t *testing.T) {
 // A busy node takes over some of a dead peer's jobs too, but no more than a few for each core of
 // the workers.
 func TestPair_busyNodeTakesOverFewJobs(t *testing.T) {
+	t.Parallel()
 	d := newNodePair(t, false, nil)
 	theirs := d.enqueue(d.b, 30, 1<<40, jobs.AckDefault)
 	d.until("all of the peer's rows here", func() bool {

@@ -15,6 +15,7 @@ import (
 //
 // Guarantee: partitions.
 func TestMissingJob_isNotFoundOnlyIfThePeerConfirms(t *testing.T) {
+	t.Parallel()
 	d := newNodePair(t, false, nil)
 	routes := []string{"", "/explain", "/receipt", "/checkpoints"}
 	each := func(when string, s *testNode, want int, words ...string) {

@@ -24,6 +24,7 @@ func (d *nodePair) fail(s *testNode, id jobs.ID) {
 //
 // Guarantee: failing-jobs.
 func TestRetry_worksAtEitherNode(t *testing.T) {
+	t.Parallel()
 	d := newNodePair(t, false, nil)
 	for _, s := range []*testNode{d.a, d.b} {
 		other := d.a

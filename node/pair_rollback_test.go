@@ -10,6 +10,7 @@ import (
 // A wrong checkpoint is rolled back at both nodes. Neither a restarted home nor a peer after a
 // takeover resumes from the checkpoint, and reports based on the checkpoint are rejected.
 func TestPair_rollsBackWrongCheckpointAtBothNodes(t *testing.T) {
+	t.Parallel()
 	for _, at := range []string{"its home starts again", "the peer takes it over"} {
 		t.Run(at, func(t *testing.T) {
 			d := newNodePair(t, false, func(a, b *Config) { a.AuditRate, b.AuditRate = 1e-9, 1e-9 }) // the first reports of each worker are checked

@@ -14,6 +14,7 @@ import (
 
 // TestPair runs the operations of two connected nodes.
 func TestPair(t *testing.T) {
+	t.Parallel()
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, nil)
 		on := func(s *testNode) (here, other *testNode) {
@@ -299,6 +300,7 @@ func TestPair(t *testing.T) {
 
 // TestPair_computes: real workers at one node compute the jobs of both.
 func TestPair_computes(t *testing.T) {
+	t.Parallel()
 	eachGossip(t, func(t *testing.T, mute bool) {
 		d := newNodePair(t, mute, func(a, b *Config) { b.Workers = 1 })
 		var ids []jobs.ID

@@ -39,6 +39,7 @@ func sendOutput(s *testNode, ticket string) error {
 
 // Guarantee: clocks.
 func TestClockJump_keepsBlobs(t *testing.T) {
+	t.Parallel()
 	const jump = 8 * 24 * time.Hour
 	d, ctx := newNodePair(t, false, nil), t.Context()
 	completed, failed, late := d.leaseProgramJob(d.a), d.leaseProgramJob(d.a), d.leaseProgramJob(d.b)
@@ -103,6 +104,7 @@ func TestClockJump_keepsBlobs(t *testing.T) {
 
 // Guarantee: partitions.
 func TestCancel_racesCompletionAtPeer(t *testing.T) {
+	t.Parallel()
 	d, ctx := newNodePair(t, false, nil), t.Context()
 	c := clientOf(d.b)
 	cancels := map[string]func(jobs.ID) (isCancelled bool){

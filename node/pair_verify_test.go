@@ -98,6 +98,7 @@ func TestAudit_resolvesDifferentValuesAfterAPartition(t *testing.T) {
 // The nodes have different values at one iteration. The job is
 // rolled back to v1, whatever the rows have, and gets the right result.
 func TestAudit_conflictingCheckpointsRestartTheJob(t *testing.T) {
+	t.Parallel()
 	d := newNodePair(t, false, nil)
 	var j jobs.Job
 	d.withLongAckTimeout(func() bool {

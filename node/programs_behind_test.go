@@ -23,7 +23,10 @@ const maxHandover = 2 * time.Second
 // TestPrograms_behind checks that a node which lacks changes of a live peer leaves the decisions to the peer.
 //
 // Guarantee: groups.
-func TestPrograms_behind(t *testing.T) { runOnNewPairs(t, behindScenarios) }
+func TestPrograms_behind(t *testing.T) {
+	t.Parallel()
+	runOnNewPairs(t, behindScenarios)
+}
 
 func TestPrograms_behindVariants(t *testing.T) {
 	tier.Long(t)

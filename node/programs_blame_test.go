@@ -22,6 +22,7 @@ import (
 //
 // Guarantee: failing-jobs.
 func TestPrograms_blameNeedsEvidence(t *testing.T) {
+	t.Parallel()
 	seeds, err := strconv.Atoi(os.Getenv("WORKMANAGER_PAIR_SEEDS"))
 	if err != nil {
 		seeds = tier.Repeats(1, 12)

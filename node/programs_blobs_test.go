@@ -41,7 +41,10 @@ func runScenarios(t *testing.T, scenarios []scenario) {
 	}
 }
 
-func TestPrograms_blobRules(t *testing.T) { runScenarios(t, blobScenarios) }
+func TestPrograms_blobRules(t *testing.T) {
+	t.Parallel()
+	runScenarios(t, blobScenarios)
+}
 
 var blobScenarios = []scenario{
 	{"an upload outlives the last job that names its blob", func(p *virtualPair) {

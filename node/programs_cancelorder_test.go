@@ -12,6 +12,7 @@ import (
 
 // Guarantee: groups.
 func TestPrograms_cancelReleasesNoTargetAtEitherNode(t *testing.T) {
+	t.Parallel()
 	runScenarios(t, []scenario{{name: "workers wait at both nodes", run: func(p *virtualPair) {
 		group, ids := p.x.submitHeld(510) // more than a commit of an action
 		atX, atY := p.x.startWaitingWorker(group), p.y.startWaitingWorker(group)

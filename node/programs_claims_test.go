@@ -11,7 +11,10 @@ import (
 	"workmanager/jobs"
 )
 
-func TestPrograms_claims(t *testing.T) { runScenarios(t, claimScenarios) }
+func TestPrograms_claims(t *testing.T) {
+	t.Parallel()
+	runScenarios(t, claimScenarios)
+}
 
 // arbiter returns the node that settles claims, and the other node.
 func (p *virtualPair) arbiter() (arbiter, other *virtualNode) {

@@ -17,6 +17,7 @@ import (
 //
 // Guarantee: cron.
 func TestPrograms_cronSeeded(t *testing.T) {
+	t.Parallel()
 	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, walkSlots); err != nil {

@@ -17,7 +17,10 @@ import (
 	"workmanager/web/client"
 )
 
-func TestPrograms_faults(t *testing.T) { runScenarios(t, faultScenarios) }
+func TestPrograms_faults(t *testing.T) {
+	t.Parallel()
+	runScenarios(t, faultScenarios)
+}
 
 // work runs a worker for j at n, and returns the count of its runs and a function that stops it.
 func (n *virtualNode) work(j *programJob) (runs *atomic.Int64, stop func()) {

@@ -16,7 +16,10 @@ import (
 )
 
 // Guarantee: groups.
-func TestPrograms_groups(t *testing.T) { runScenarios(t, groupScenarios) }
+func TestPrograms_groups(t *testing.T) {
+	t.Parallel()
+	runScenarios(t, groupScenarios)
+}
 
 // newGroup returns a name for a new group, which is also the kind of its jobs.
 func (p *virtualPair) newGroup() string {

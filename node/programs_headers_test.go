@@ -86,6 +86,7 @@ func (p *virtualPair) skip(d time.Duration) {
 
 // Guarantee: applications.
 func TestPrograms_headersLiveAsLongAsTheInput(t *testing.T) {
+	t.Parallel()
 	runOnNewPairs(t, []scenario{{"a lease and a retry at the peer have them, until the job completes", func(p *virtualPair) {
 		p.x.cfg.KeepInputs = true
 		p.x.restart()

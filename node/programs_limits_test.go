@@ -15,7 +15,10 @@ import (
 )
 
 // Guarantee: kind-limits.
-func TestPrograms_limits(t *testing.T) { runScenarios(t, limitScenarios) }
+func TestPrograms_limits(t *testing.T) {
+	t.Parallel()
+	runScenarios(t, limitScenarios)
+}
 
 // limitedKind sets a limit for a new kind at n, and submits count jobs of it.
 func (n *virtualNode) limitedKind(concurrency int, rate jobs.Rate, count int) (kind string, ids []jobs.ID) {

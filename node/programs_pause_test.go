@@ -21,7 +21,10 @@ const (
 // TestPrograms_pauses checks that a pause of a node postpones a deadline by its own length.
 //
 // Guarantee: hung-nodes.
-func TestPrograms_pauses(t *testing.T) { runOnNewPairs(t, pauseScenarios) }
+func TestPrograms_pauses(t *testing.T) {
+	t.Parallel()
+	runOnNewPairs(t, pauseScenarios)
+}
 
 // leaseNewFor submits a job with small blobs, and leases it for ttl.
 func (n *virtualNode) leaseNewFor(ttl time.Duration) (j *programJob, ticket string) {

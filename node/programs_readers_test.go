@@ -145,6 +145,7 @@ func (p *virtualPair) readFeeds() {
 
 // Guarantee: readers.
 func TestPrograms_readersAdvance(t *testing.T) {
+	t.Parallel()
 	runScenarios(t, []scenario{
 		{name: "a node is rebuilt", run: func(p *virtualPair) {
 			for range 7 {

@@ -32,6 +32,7 @@ func TestHistory_startAndTimersDoNotReadEndedJobs(t *testing.T) {
 	err := runVirtualPair(t, 1, func(p *virtualPair) {
 		for _, n := range p.nodes() {
 			n.dsn = "&_pragma=cache_size(50)" // one scan must not hide the next
+			n.dsn += "&_journal_mode=WAL"     // each connection reads the schema at the start, not when first used
 			n.cfg.CacheEntries = 10           // a start reads this many results
 		}
 		p.x.addEndedJobs(1000, "") // a start counts the small blobs of this many jobs

@@ -12,6 +12,7 @@ import (
 
 // Guarantee: delays.
 func TestPrograms_reschedule(t *testing.T) {
+	t.Parallel()
 	var scenarios []scenario
 	for _, wait := range []struct {
 		name  string

@@ -10,6 +10,7 @@ import (
 )
 
 func TestPrograms_afterAFailoverRetryWaitsForABusyWorker(t *testing.T) {
+	t.Parallel()
 	for seed, heldOwner := range []string{"ann", "bob"} {
 		err := runVirtualPair(t, seed, func(p *virtualPair) {
 			submit := func(id byte, owner string) {

@@ -169,6 +169,7 @@ var behindCases = []behindCase{
 
 // TestPrograms_changeAtANodeThatIsBehindTakesEffectOrIsRefused sends each of behindCases over HTTP.
 func TestPrograms_changeAtANodeThatIsBehindTakesEffectOrIsRefused(t *testing.T) {
+	t.Parallel()
 	err := runVirtualPair(t, 1, func(p *virtualPair) {
 		var requests []behindRequest
 		for _, c := range behindCases {
@@ -247,6 +248,7 @@ func TestPrograms_everyChangingRouteStatesWhatANodeThatIsBehindDoes(t *testing.T
 }
 
 func TestPrograms_registryAtANodeThatIsBehind(t *testing.T) {
+	t.Parallel()
 	err := runVirtualPair(t, 1, func(p *virtualPair) {
 		mustAdd := func(n *virtualNode, version string) {
 			_, err := n.addProgram("app", version)
@@ -283,6 +285,7 @@ func TestPrograms_registryAtANodeThatIsBehind(t *testing.T) {
 }
 
 func TestPrograms_quarantineIsRefusedAtANodeThatIsBehindAndCannotAskItsPeer(t *testing.T) {
+	t.Parallel()
 	err := runVirtualPair(t, 1, func(p *virtualPair) {
 		p.must(p.x.queue.OrderQuarantine(p.ctx, api.QuarantineAdd, "w", "", ""))
 		p.restartBehind(func() {
@@ -299,6 +302,7 @@ func TestPrograms_quarantineIsRefusedAtANodeThatIsBehindAndCannotAskItsPeer(t *t
 }
 
 func TestPrograms_fleetOrderAtANodeThatIsBehind(t *testing.T) {
+	t.Parallel()
 	err := runVirtualPair(t, 1, func(p *virtualPair) {
 		p.settle()
 		p.y.shutDown()
@@ -324,6 +328,7 @@ func TestPrograms_fleetOrderAtANodeThatIsBehind(t *testing.T) {
 }
 
 func TestPrograms_readyzWithSyncFailsAtANodeThatIsAlone(t *testing.T) {
+	t.Parallel()
 	err := runVirtualPair(t, 1, func(p *virtualPair) {
 		isSynced := func() bool {
 			resp, _ := p.x.request(http.MethodGet, "/readyz?sync=true", "")

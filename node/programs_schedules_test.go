@@ -14,6 +14,7 @@ import (
 
 // Guarantee: cron.
 func TestPrograms_schedules(t *testing.T) {
+	t.Parallel()
 	for _, s := range scheduleScenarios {
 		t.Run(s.name, func(t *testing.T) { runScenarios(t, []scenario{s}) })
 	}

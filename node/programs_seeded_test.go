@@ -21,9 +21,15 @@ import (
 // steps, though not the order of goroutines. WORKMANAGER_PAIR_SEEDS=N runs N seeds.
 //
 // Guarantee: lost-disks, readers.
-func TestPrograms_seeded(t *testing.T) { runRandomWalks(t, false) }
+func TestPrograms_seeded(t *testing.T) {
+	t.Parallel()
+	runRandomWalks(t, false)
+}
 
-func TestPrograms_idleWorkersSeeded(t *testing.T) { runRandomWalks(t, true) }
+func TestPrograms_idleWorkersSeeded(t *testing.T) {
+	t.Parallel()
+	runRandomWalks(t, true)
+}
 
 func runRandomWalks(t *testing.T, hasIdleWorkers bool) {
 	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 12)); seed++ {

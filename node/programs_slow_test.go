@@ -15,7 +15,10 @@ import (
 // TestPrograms_slow checks that replication advances on a slow disk and on a link that pauses or lags.
 //
 // Guarantee: hung-nodes.
-func TestPrograms_slow(t *testing.T) { runOnNewPairs(t, slowScenarios) }
+func TestPrograms_slow(t *testing.T) {
+	t.Parallel()
+	runOnNewPairs(t, slowScenarios)
+}
 
 // chunkBacklog is a backlog that fills more than one chunk of the feed.
 const chunkBacklog = 260

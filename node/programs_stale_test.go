@@ -80,7 +80,10 @@ func (n *virtualNode) task(id jobs.ID) jobs.Task {
 }
 
 // Guarantee: full-disks.
-func TestPrograms_stale(t *testing.T) { runScenarios(t, staleScenarios) }
+func TestPrograms_stale(t *testing.T) {
+	t.Parallel()
+	runScenarios(t, staleScenarios)
+}
 
 var staleScenarios = []scenario{
 	{name: "a stale node blocks no limit, and tells why it leases nothing", run: func(p *virtualPair) {
@@ -183,6 +186,7 @@ var staleScenarios = []scenario{
 //
 // Guarantee: full-disks.
 func TestPrograms_seededDisks(t *testing.T) {
+	t.Parallel()
 	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 40)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, func(p *virtualPair) { (&randomWalk{virtualPair: p}).limitsOnFullDisks() }); err != nil {

@@ -39,6 +39,7 @@ func (n *virtualNode) wantStart(ticket string, want jobs.Code) jobs.Outcome {
 
 // Guarantee: lost-workers.
 func TestPrograms_startOutlastsItsLeaseUnlessTakenBack(t *testing.T) {
+	t.Parallel()
 	// The steps of a case act on successive leases of one job.
 	type step func(n *virtualNode, key, ticket string)
 	start := func(n *virtualNode, _, ticket string) { n.wantStart(ticket, "") }
@@ -93,9 +94,13 @@ func TestPrograms_startOutlastsItsLeaseUnlessTakenBack(t *testing.T) {
 }
 
 // Guarantee: kills, lost-workers.
-func TestPrograms_startDuringFaults(t *testing.T) { runScenarios(t, startScenarios) }
+func TestPrograms_startDuringFaults(t *testing.T) {
+	t.Parallel()
+	runScenarios(t, startScenarios)
+}
 
 func TestPrograms_requestWithAStartAppliesNoLineAtANodeThatIsBehind(t *testing.T) {
+	t.Parallel()
 	err := runVirtualPair(t, 1, func(p *virtualPair) {
 		finished, starting := p.x.leaseNew(), p.x.leaseNew()
 		body := fmt.Sprintf("{\"lease\":%q,\"output\":\"aGk=\"}\n{\"lease\":%q,\"start\":true}\n", finished.Ticket, starting.Ticket)

@@ -243,6 +243,7 @@ func (p *virtualPair) finishCopy(key string) {
 
 // Guarantee: leases.
 func TestPrograms_ticketsSeeded(t *testing.T) {
+	t.Parallel()
 	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 30)); seed++ {
 		if err := runVirtualPair(t, seed, func(p *virtualPair) {
 			w := randomWalk{virtualPair: p}
@@ -261,7 +262,10 @@ func TestPrograms_ticketsSeeded(t *testing.T) {
 }
 
 // Guarantee: leases.
-func TestPrograms_tickets(t *testing.T) { runScenarios(t, ticketScenarios) }
+func TestPrograms_tickets(t *testing.T) {
+	t.Parallel()
+	runScenarios(t, ticketScenarios)
+}
 
 // leaseConflict gives a key a different input at each node, and leases both. It returns the lease whose
 // action the merge will keep, the other lease, and the node that granted the other.

@@ -70,6 +70,7 @@ func (n *comparedNode) completeJob(output string) {
 
 // Guarantee: damaged-blobs.
 func TestDamage_isRepairedFromThePeer(t *testing.T) {
+	t.Parallel()
 	large := strings.Repeat("large", 5000)
 	for name, tc := range map[string]struct {
 		input  string

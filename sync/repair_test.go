@@ -22,6 +22,7 @@ import (
 
 func TestCompareMendsWhatWasAltered(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	for name, c := range map[string]struct {
 		query  string
 		damage bool // the row is not the one its hash was written for
@@ -131,6 +132,7 @@ func TestCompareDisagreement(t *testing.T) {
 // nothing, however often they compare, by themselves and over many ranges.
 func TestCompareEqual(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	p := newComparedPair(t)
 	for range 5 {
 		p.fill(700)
@@ -150,6 +152,7 @@ func TestCompareEqual(t *testing.T) {
 
 // TestCompareMoving: rows that change while they are compared are no difference.
 func TestCompareMoving(t *testing.T) {
+	t.Parallel()
 	p := newComparedPair(t)
 	ids := p.fill(1000)
 	for i := range 30 {
@@ -183,6 +186,7 @@ func TestCompareMoving(t *testing.T) {
 // TestCompareFloors: a row that one node has dropped by the floor, and the other
 // not yet, is no difference.
 func TestCompareFloors(t *testing.T) {
+	t.Parallel()
 	for _, first := range []string{"a", "b"} {
 		t.Run(first, func(t *testing.T) {
 			p := newComparedPair(t)

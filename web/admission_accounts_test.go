@@ -459,6 +459,7 @@ func TestAudit(t *testing.T) {
 // the memory, and drives no operator's action out.
 func TestAudit_is_bounded(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const maxActions, auditRate, auditBurst = 1000, 10, 100
 		var log bytes.Buffer

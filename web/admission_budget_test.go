@@ -178,6 +178,7 @@ func TestBudget_stalledReaderIsAborted(t *testing.T) {
 
 // The bodies exceed the caller's share, so some wait. On the fake clock, only a deadlock lets memoryWait expire.
 func TestBudget_concurrentBodiesOfAnySizeAreServed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := guarded(nil, io.Discard)
 		blanks := strings.Repeat(" ", 3<<20)

@@ -210,6 +210,7 @@ func TestRevoked(t *testing.T) {
 // TestLogout: the node forgets a login that was ended, and with it what goes on
 // under it. Another login of the same token stays.
 func TestLogout(t *testing.T) {
+	t.Parallel()
 	c := startClosed(t)
 	h := c.browser(t)
 	login := func() []string {

@@ -66,6 +66,7 @@ var validBodies = map[string]string{
 
 // TestDisconnect_isNoError disconnects from every route before, within and after the body.
 func TestDisconnect_isNoError(t *testing.T) {
+	t.Parallel()
 	log := &jobstest.Buffer{}
 	n := nodetest.Start(t, node.Parts{Log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	s := serve(t, n.Handler())

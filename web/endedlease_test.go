@@ -17,6 +17,7 @@ import (
 //
 // Guarantee: leases.
 func TestLease_endedLeaseReadsAndChangesNothing(t *testing.T) {
+	t.Parallel()
 	const file = "alice's file"
 	o := startServed(t, node.ClientsOwn)
 	o.must("alice", "PUT", "/v1/contents/"+valueOf(file), file)

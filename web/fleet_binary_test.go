@@ -161,6 +161,7 @@ func (f instances) Admit(_ context.Context, instance string, slot int, from neti
 
 // TestEnrolInstance shows what a request is taken for, and each refusal.
 func TestEnrolInstance(t *testing.T) {
+	t.Parallel()
 	dir, _ := makeKeys(t, keys.NodeTTL, time.Now().Add(-time.Hour))
 	k, err := keys.Open(keys.Files{Dir: filepath.Join(dir, "a")}, time.Now, slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -56,6 +56,7 @@ const (
 )
 
 func TestWorkerReport_bad_input(t *testing.T) {
+	t.Parallel()
 	s, got := takesReports(t)
 	value := valueOf("x")
 	type change = map[string]any
@@ -139,6 +140,7 @@ func TestWorkerReport_bad_input(t *testing.T) {
 }
 
 func TestWorkerLease_bad_input(t *testing.T) {
+	t.Parallel()
 	f := &fake{lease: func(context.Context, jobs.Worker, jobs.Capacity) ([]jobs.Lease, error) {
 		t.Error("a bad request was taken")
 		return nil, nil
@@ -250,6 +252,7 @@ func TestWorkerLease_over_a_node(t *testing.T) {
 }
 
 func TestWorkerLease_ends_with_the_server(t *testing.T) {
+	t.Parallel()
 	asked := make(chan struct{})
 	f := &fake{lease: func(ctx context.Context, _ jobs.Worker, _ jobs.Capacity) ([]jobs.Lease, error) {
 		close(asked)

@@ -63,6 +63,7 @@ func startLeases(t *testing.T, clients string) *owners {
 // every role and in both --clients modes. TestRights covers callers that a route always rejects.
 func TestRights_onJobsAndLeases(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	const secret, file = "hunter2", "alice's file"
 	for _, clients := range []string{node.ClientsOwn, node.ClientsAll} {
 		t.Run(clients, func(t *testing.T) {

@@ -14,5 +14,6 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
+	runtime.GOMAXPROCS(3 * runtime.GOMAXPROCS(0)) // as in node.Tune: the hash worker of each test must not delay requests
 	os.Exit(m.Run())
 }

@@ -93,6 +93,7 @@ func TestManual_keepsReleasedAddresses(t *testing.T) {
 // TestManual follows every link of every page as a node serves it, anchors included.
 func TestManual(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	h := pageServer(t, fixedStatus{})
 	link := regexp.MustCompile(`(?:href|src)="([^"]+)"`)
 	unrendered := regexp.MustCompile("```|\\|---|&lt;!--|\\]\\([a-z#]|(?m)^(<p>)?\\| |<script|<style| style=")

@@ -130,6 +130,7 @@ func (r handlerRequest) gets(owner, kind string) bool {
 // Guarantee: credentials.
 func TestHandlers_whoGetsWhichJobs(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	for _, runs := range []jobs.FleetRuns{jobs.RunsPrograms, jobs.RunsHandlers, jobs.RunsBoth} {
 		t.Run(runs.String(), func(t *testing.T) {
 			t.Parallel()

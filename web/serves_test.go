@@ -69,6 +69,7 @@ func TestServes_usesEveryLeaseRoute(t *testing.T) {
 
 // Guarantee: credentials.
 func TestServes_grantsNothingElse(t *testing.T) {
+	t.Parallel()
 	for _, clients := range []string{node.ClientsOwn, node.ClientsAll} {
 		o := startServed(t, clients)
 		ended := o.id(o.do("alice", "POST", "/v1/kinds/mail/jobs?run=r", "x"))

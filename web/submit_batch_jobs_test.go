@@ -139,6 +139,7 @@ func TestBatchJobs_unschedulableLineFailsAlone(t *testing.T) {
 }
 
 func TestBatchJobs_takesBothTypesUpToItsLimit(t *testing.T) {
+	t.Parallel()
 	s := startNode(t)
 	replies := s.submitLines(`{"data":"eA==","iterations":5}`, `{"kind":"k"}`)
 	if replies[0].Job.Iterations != 5 || replies[1].Job.Kind != "k" {

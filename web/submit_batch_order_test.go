@@ -72,6 +72,7 @@ func unwrapped(h http.Handler) http.Handler { return h }
 
 // A group runs exactly its lines up to the first refused one, in order.
 func TestBatch_groupsKeepTheirOrder(t *testing.T) {
+	t.Parallel()
 	const lineBytes = 4 << 10
 	s := startBare(t, unwrapped, func(c *node.Config) { c.Limits.BatchLineBytes = lineBytes })
 	s.mustDo("POST /v1/kinds/other/jobs", "x", "Idempotency-Key: taken")
@@ -232,6 +233,7 @@ func (w *cutWriter) Write(p []byte) (int, error) {
 }
 
 func TestClientBatch_resendKeepsTheOrderAndTheRefusals(t *testing.T) {
+	t.Parallel()
 	var requests atomic.Int64
 	s := startBare(t, func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -9,14 +9,13 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
-	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/storetest"
 )
 
 // open opens a store in a new directory and runs its writer.
 func open(tb testing.TB, opt store.Options) *store.Store {
 	tb.Helper()
-	return storetest.Open(tb, dbtest.Dir(tb), opt)
+	return storetest.Open(tb, tb.TempDir(), opt)
 }
 
 // expire restarts the retention of this node's open jobs, raises the floor like

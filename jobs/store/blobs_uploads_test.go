@@ -66,6 +66,7 @@ var sizes = []int{1, content.SmallBytes, content.SmallBytes + 1, 100_000}
 
 // A blob is available to its uploader for an hour, and to the owner of a job that references it.
 func TestHoldContent_onlyForUploaderOrReferencingOwner(t *testing.T) {
+	t.Parallel()
 	for _, size := range sizes {
 		k := newTaskStore(t)
 		b := bytes.Repeat([]byte("x"), size)
@@ -110,6 +111,7 @@ func TestHoldContent_onlyForUploaderOrReferencingOwner(t *testing.T) {
 }
 
 func TestKeepUpload_purgeDeletesRecentUploads(t *testing.T) {
+	t.Parallel()
 	for _, size := range sizes {
 		k := newTaskStore(t)
 		b := bytes.Repeat([]byte("x"), size)

@@ -194,6 +194,7 @@ func (r *recording) crashes(t *testing.T, stride int) (wrong []string, states in
 // Guarantee: kills.
 func TestPowerLoss(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	t.Run("full", func(t *testing.T) {
 		wrong, states := record(t, "", 3, 60).crashes(t, tier.Of(30, 10))
 		t.Logf("%d states", states)

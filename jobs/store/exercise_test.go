@@ -17,6 +17,7 @@ import (
 // Guarantee: readers.
 func TestExercise(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	jobstest.Exercise(t, tier.Repeats(1, 6), newDisk)
 }
 

@@ -370,6 +370,7 @@ func newGroupPair(t *testing.T) (a, b *groupNode) {
 
 func TestGroups_model(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	for seed := range uint64(tier.Repeats(1, 500)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			m := &groupModel{Rand: rand.New(rand.NewPCG(seed, 9)), t: t}

@@ -14,6 +14,7 @@ import (
 // Both holds expire without a release.
 func TestHold_limit(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	now := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 	s, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "a", Now: func() time.Time { now = now.Add(time.Microsecond); return now }})
 	if err != nil {

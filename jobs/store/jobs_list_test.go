@@ -279,6 +279,7 @@ func TestConsume(t *testing.T) {
 // TestConsumeKey: one key is one batch: for a retry, for one that overlaps with
 // the first call, and for one after a crash between the slices.
 func TestConsumeKey(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})
 	batch := storetest.HashJobs(t, 3500, 1)

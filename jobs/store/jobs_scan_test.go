@@ -62,6 +62,7 @@ func mixed(t *testing.T, dir string) (*store.Store, []jobs.ID) {
 
 // Reading and writing many at once has the same result as one by one.
 func TestRecord_many_is_as_one_by_one(t *testing.T) {
+	t.Parallel()
 	complete := func(v byte) func(jobs.Job, store.Clock) (jobs.Job, bool) {
 		return func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
 			j.Attempts += uint32(v)

@@ -26,6 +26,7 @@ func sizesNow(t *testing.T, s *store.Store) jobs.Sizes {
 // TestSizes changes jobs in every way while their sizes are read and after, and
 // compares the tracked sizes with the rows.
 func TestSizes(t *testing.T) {
+	t.Parallel()
 	s := open(t, store.Options{})
 	if _, _, known := s.JobTable.Sizes(); known {
 		t.Error("sizes are known before they were read")

@@ -13,6 +13,7 @@ import (
 // every row and every number with a model in memory.
 func TestModel(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	for seed := range uint64(tier.Repeats(2, 8)) {
 		d := newDriver(t, storetest.FastDir(t), "", seed)
 		d.expires = true

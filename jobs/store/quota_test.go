@@ -68,6 +68,7 @@ func (s *quotaStore) expire(orders ...jobs.Order) {
 
 func TestKinds_shareSurvivesARestartAndIsFreedWithTheLastJob(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	s := newQuotaStore(t)
 	share := maxKinds.Share("ann")
 	var batch []jobs.Order

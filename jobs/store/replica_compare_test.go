@@ -28,6 +28,7 @@ func whole(s *store.Store) (jobs.Range, jobs.Settled) {
 // columns. One that does not would be taken for damaged.
 func TestEveryRowIsSealed(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
 	ids, _ := churn(t, s, 2000)
@@ -80,6 +81,7 @@ func TestEveryRowIsSealed(t *testing.T) {
 // cut, of exactly the rows that have settled above the floor.
 func TestDigest(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	now := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)
 	s := storetest.Open(t, t.TempDir(), store.Options{Now: func() time.Time { now = now.Add(time.Millisecond); return now }})
 	mustEnqueue(t, s, storetest.HashJobs(t, 3000, 5))

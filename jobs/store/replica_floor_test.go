@@ -111,6 +111,7 @@ func (f *openJobsFixture) retain(ctx context.Context) {
 
 func TestOpenProgramJobs_floorAndListsAgreeWithAScan(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	f := &openJobsFixture{t: t, rng: rand.New(rand.NewPCG(1, 2)), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 	s, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Now: func() time.Time { return f.now }})
 	jobstest.Check(f.t, err)

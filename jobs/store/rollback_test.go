@@ -110,6 +110,7 @@ func (f *cacheFixture) caches(ids []jobs.ID) string {
 
 func TestRollback_cachesEqualThoseOfAFreshStore(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	for seed := range uint64(tier.Repeats(1, 4)) {
 		w := newWrites(seed)
 		open := func(dir, node string) *cacheFixture {

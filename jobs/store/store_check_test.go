@@ -17,6 +17,7 @@ import (
 //
 // Guarantee: damaged-databases.
 func TestRun_checksLargeFileWhileServing(t *testing.T) {
+	t.Parallel()
 	live, killed := t.TempDir(), t.TempDir()
 	s := storetest.Open(t, live, store.Options{})
 	churn(t, s, 300)

@@ -105,6 +105,7 @@ func openNode(dir, node string) error {
 // TestOpenRefuses: a store that cannot be opened gives an error with the
 // remedy, and is left unchanged.
 func TestOpenRefuses(t *testing.T) {
+	t.Parallel()
 	const node = "it's a"
 	pragma := func(q string) func(t *testing.T, dir string) {
 		return func(t *testing.T, dir string) {

@@ -17,6 +17,7 @@ import (
 // TestEnqueue enqueues batches of every small size, so that one row and eight
 // rows a statement, and both in one call, are met.
 func TestEnqueue(t *testing.T) {
+	t.Parallel()
 	for name, kind := range map[string]func(i int) bool{
 		"open": func(int) bool { return false }, "done": func(int) bool { return true },
 		"mixed": func(i int) bool { return i%3 == 1 }, "eight_then_other": func(i int) bool { return i >= 8 },

@@ -251,6 +251,7 @@ func (m *fairModel) step() {
 
 func TestFair_model(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	numTurns := 0
 	for seed := range uint64(tier.Repeats(1, 50)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

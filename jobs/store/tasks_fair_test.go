@@ -81,6 +81,7 @@ func (n *laneNode) wantOrder(q jobs.LeaseQuery, limit int, want string) {
 
 // The cyclic order of the labels is that of their hashes: a, d, x, c, b.
 func TestFair_labelsTakeTurns(t *testing.T) {
+	t.Parallel()
 	var plain jobs.Order
 	ofKind := jobs.LeaseQuery{Kind: "k"}
 	for _, c := range []struct {

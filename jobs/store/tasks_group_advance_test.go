@@ -233,6 +233,7 @@ func TestGroup_jobIsNotLeasedByIDOrOnSubmission(t *testing.T) {
 }
 
 func TestRecount_unblocksGroupsThatAnotherProgramHasDamaged(t *testing.T) {
+	t.Parallel()
 	for damage, want := range map[string][]byte{
 		"DELETE FROM jobs WHERE n = 1":    {2, 3},
 		"DELETE FROM tasks WHERE n = 1":   {2, 3},

@@ -63,6 +63,7 @@ func TestLeaseReady_seesChangesSinceTheSearch(t *testing.T) {
 
 func TestPrefetch_readsTheSameAsSingleQueries(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	m := &groupModel{Rand: rand.New(rand.NewPCG(1, 9)), t: t}
 	m.nodes[0], m.nodes[1] = newGroupPair(t)
 	for range 150 { // leaves jobs of both nodes in all states

@@ -118,6 +118,7 @@ func (k *taskStore) files() int {
 
 // The sizes cover empty blobs, inline blobs and files.
 func TestTask_inputToOutputForAllBlobSizes(t *testing.T) {
+	t.Parallel()
 	for _, size := range []int{0, 1, content.SmallBytes, content.SmallBytes + 1, 1 << 20} {
 		k := newTaskStore(t)
 		input := bytes.Repeat([]byte("x"), size)
@@ -340,6 +341,7 @@ func TestTask_rejectsInvalidTicketAndCancelledLease(t *testing.T) {
 
 // TestTasks_model applies random operations and simulated crashes, and checks the blobs after each.
 func TestTasks_model(t *testing.T) {
+	t.Parallel()
 	rng := rand.New(rand.NewPCG(16, 0))
 	k := newTaskStore(t)
 	inputs := make([][]byte, 5) // some jobs share an input

@@ -87,6 +87,7 @@ func (s spaceFixture) record(id jobs.ID, change func(jobs.Job, time.Time) (jobs.
 
 func TestSpace_deletedValuesFreeTheirPagesAtBothNodes(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	const jobCount = 60
 	withInput := func(s spaceFixture, value string) jobs.ID { return s.submit(value) }
 	withOutput := func(s spaceFixture, value string) jobs.ID { return s.complete(s.submit(""), value).ID }

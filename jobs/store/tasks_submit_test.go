@@ -14,6 +14,7 @@ import (
 // The writer inserts the rows of a group before it checks the limits. That must not change what it stores.
 func TestSubmit_batchEqualsItsJobsOneByOne(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	const ids = 60
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))

@@ -246,6 +246,7 @@ func parting(a, b string) (string, string) {
 // also if one of them fails and all of them are retried, and whether the rows
 // are cached or have to be read.
 func TestOneCommitOfMany(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(tier.Repeats(1, 24)) {
 		w := newWrites(seed)
 		dirs := [2]string{dbtest.Dir(t), dbtest.Dir(t)}

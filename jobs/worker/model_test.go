@@ -48,8 +48,7 @@ type modelJob struct {
 	id         jobs.ID
 	iterations uint64
 	start      jobs.Progress
-	known      jobs.Progress // by the reference
-	fence      uint64        // of the lease; 0: none
+	fence      uint64 // of the lease; 0: none
 	value      *jobs.Value
 	failure    string
 	withdrawn  bool
@@ -68,15 +67,34 @@ func modelID(n uint64) (id jobs.ID) {
 	return id
 }
 
+// reference has every referenceStep-th value of each chain, from the first. The tests share it, as they use the same IDs.
+var reference = struct {
+	sync.Mutex
+	chains map[jobs.ID][]jobs.Value
+}{chains: map[jobs.ID][]jobs.Value{}}
+
+const referenceStep = 64
+
 // want returns the value after n iterations, by the standard library.
 func (j *modelJob) want(n uint64) jobs.Value {
-	if n < j.known.Done || j.known.Done == 0 {
-		j.known = jobs.Progress{Done: 1, Value: sha512.Sum512(j.id[:])}
+	advance := func(v jobs.Value, steps uint64) jobs.Value {
+		for range steps {
+			v = sha512.Sum512(v[:])
+		}
+		return v
 	}
-	for ; j.known.Done < n; j.known.Done++ {
-		j.known.Value = sha512.Sum512(j.known.Value[:])
+	reference.Lock()
+	defer reference.Unlock()
+	chain := reference.chains[j.id]
+	if chain == nil {
+		chain = []jobs.Value{sha512.Sum512(j.id[:])}
 	}
-	return j.known.Value
+	steps := max(n, 1) - 1
+	for uint64(len(chain)) <= steps/referenceStep {
+		chain = append(chain, advance(chain[len(chain)-1], referenceStep))
+	}
+	reference.chains[j.id] = chain
+	return advance(chain[steps/referenceStep], steps%referenceStep)
 }
 
 // enqueue adds one job for each count, numbered after the existing ones.

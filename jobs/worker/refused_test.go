@@ -28,6 +28,7 @@ func refuses(m *model, is func(r jobs.Report) bool) (calls *atomic.Int64) {
 // A report that a node will never accept blocks no other one, be it a value, a
 // heartbeat or a hand-back at the end.
 func TestRun_a_refused_report_stops_no_other(t *testing.T) {
+	t.Parallel()
 	const bad, jobsCount = 17, 300
 	for name, kind := range map[string]jobs.ReportKind{"a value": jobs.ReportValue, "a heartbeat": jobs.ReportProgress} {
 		t.Run(name, func(t *testing.T) {
@@ -71,6 +72,7 @@ func TestRun_a_refused_report_stops_no_other(t *testing.T) {
 // If everything is rejected the reports are not at fault: none of them is
 // dropped, and the retries are spaced.
 func TestRun_keeps_its_values_while_all_is_refused(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		var all atomic.Bool

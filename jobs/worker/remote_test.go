@@ -35,6 +35,7 @@ func cut(m *model) (away *atomic.Bool) {
 }
 
 func TestRun_computes_while_it_is_cut_off(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		away := cut(m)
@@ -112,6 +113,7 @@ func TestRun_is_not_cut_off_by_its_own_sleep(t *testing.T) {
 
 // A worker that is full sends no Lease call: its heartbeats show that the node responds.
 func TestRun_is_not_cut_off_while_reports_arrive(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		away := cut(m)
@@ -231,6 +233,7 @@ func (n noted) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]job
 // A lease never waits two heartbeats for its first one, however small it is: it
 // would end.
 func TestRun_no_lease_goes_without_a_heartbeat_for_long(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		var mu sync.Mutex // guards last

@@ -18,6 +18,7 @@ import (
 )
 
 func TestRun_every_job_is_reported_once(t *testing.T) {
+	t.Parallel()
 	for _, cfg := range []Config{{Cores: 1, Lanes: 1}, {Cores: 2}, {Cores: 3, Lanes: 8}} {
 		synctest.Test(t, func(t *testing.T) {
 			m := newModel(t)
@@ -46,6 +47,7 @@ func TestRun_every_job_is_reported_once(t *testing.T) {
 }
 
 func TestRun_heartbeats_carry_progress_and_rate(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		m.enqueue(1e9, 1e9, 1e9)
@@ -224,6 +226,7 @@ func TestRun_a_source_that_does_not_wait_is_not_asked_all_the_time(t *testing.T)
 }
 
 func TestRun_keeps_values_through_report_errors(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		away := atomic.Bool{}
@@ -463,6 +466,7 @@ func TestRun_spreads_over_cores_before_lanes(t *testing.T) {
 }
 
 func TestRun_leaves_to_others_what_it_cannot_begin(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		m.enqueue(repeat(100, 1e9)...)
@@ -524,6 +528,7 @@ func TestRun_ends_when_idle(t *testing.T) {
 // Faults of all kinds, by chance: whatever happens, every job ends and every
 // value is right.
 func TestRun_survives_any_mix_of_faults(t *testing.T) {
+	t.Parallel()
 	givenUp := 0 // rounds at whose end no report of the hand-back came through: one in 750
 	for seed := range uint64(tier.Repeats(3, 8)) {
 		synctest.Test(t, func(t *testing.T) {
@@ -604,6 +609,7 @@ func TestRun_survives_any_mix_of_faults(t *testing.T) {
 // Kept checkpoints are at their positions whatever the chains beside them do, a
 // heartbeat carries only new ones, and a worker that takes over continues.
 func TestRun_keeps_checkpoints(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		m.enqueue(40_001, 2, 33_333, 1_000_000, 2_001)
@@ -706,6 +712,7 @@ func TestRun_gathers_for_longer_while_many_wait(t *testing.T) {
 
 func TestRun_gathers_no_more_than_its_bound(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
 		when, n := calls(m)

@@ -434,6 +434,7 @@ func (m *filterModel) checkAction(do string, f api.JobFilter, mayChange bool) {
 // each single filter and a sample of the rest. Each is checked in a list with its count, a dry run and an action.
 func TestFilters_matchModel(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	params := append(slices.Sorted(maps.Keys(new(api.JobFilter).Params())), "error_key")
 	params = slices.DeleteFunc(params, func(name string) bool { return name == "state" })
 	isSoak := tier.IsSoak()

@@ -16,6 +16,7 @@ func (f *fixture) kind(ctx context.Context) api.Kind {
 }
 
 func TestKinds_eachCallerSeesItsOwnDelayedAndUnservedJobs(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	const many = store.MaxReadyCount + 5
 	f.submit(many, 0)

@@ -86,6 +86,7 @@ func served(t *testing.T, k *Keys, name string) string {
 }
 
 func TestOpen_acceptsChainsAndKeyFormats(t *testing.T) {
+	t.Parallel()
 	rsaKey := jobstest.Must(rsa.GenerateKey(rand.Reader, 2048))
 	ecKey := jobstest.Must(ecdsa.GenerateKey(elliptic.P384(), rand.Reader))
 	edKey := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))

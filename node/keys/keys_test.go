@@ -400,6 +400,7 @@ func TestTLS(t *testing.T) {
 }
 
 func TestRun_reads_again_on_a_signal_and_by_itself(t *testing.T) {
+	t.Parallel()
 	dir, _ := cluster(t)
 	now := testNow
 	k, _ := open(t, filepath.Join(dir, "a"), &now)

@@ -13,6 +13,7 @@ import (
 
 // TestLogout: a session that was ended is one no more, here, and its siblings are.
 func TestLogout(t *testing.T) {
+	t.Parallel()
 	dir, made := cluster(t)
 	now := testNow
 	k, _ := open(t, filepath.Join(dir, "a"), &now)

@@ -13,6 +13,7 @@ import (
 
 func TestExpire_deletesEarlyOnlyWhatExceedsTheShareAndTheMinimum(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	const hours, jobsPerHour = 40, 100 // the share holds about 15 hours
 	for name, c := range map[string]struct {
 		diskBytes, limit   int64
@@ -58,6 +59,7 @@ func TestExpire_deletesEarlyOnlyWhatExceedsTheShareAndTheMinimum(t *testing.T) {
 
 func TestExpire_keepsThePartOfAnOldBurstThatFits(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	var days atomic.Int64
 	q := openQueue(t, t.TempDir(), func(o *store.Options, cfg *Config) {
 		o.Now = func() time.Time { return time.Now().AddDate(0, 0, int(days.Load())) }

@@ -68,6 +68,7 @@ func (a *verifiedQueue) wantCheckpoints(l jobs.Lease) {
 // A wrong checkpoint is found and corrected although the final value is right, and the worker is
 // quarantined.
 func TestAudit_correctsAWrongKeptCheckpoint(t *testing.T) {
+	t.Parallel()
 	a := newVerifiedQueue(t, 1e-9) // the first reports of a worker are all checked
 	good := a.leaseWithCheckpoints("good", 4)
 	a.complete("good", good, keptCheckpoints(good, -1))
@@ -110,6 +111,7 @@ func TestAudit_correctsAWrongKeptCheckpoint(t *testing.T) {
 // whichever the merge kept, even if the value was verified before, and no older row restores a
 // wrong checkpoint.
 func TestAudit_resolvesConflictingKeptCheckpoints(t *testing.T) {
+	t.Parallel()
 	for _, wrongHere := range []bool{false, true} {
 		for _, verified := range []bool{false, true} {
 			a := newVerifiedQueue(t, 0)

@@ -31,6 +31,7 @@ func (f *fixture) leaseAround(ctx context.Context, q jobs.LeaseQuery, submit fun
 }
 
 func TestHandOff_waitingWorkerGetsWhatALaterRequestWould(t *testing.T) {
+	t.Parallel()
 	limit := func(l jobs.KindLimit) func(*fixture) {
 		return func(f *fixture) {
 			_, err := f.SetLimit(f.t.Context(), l)

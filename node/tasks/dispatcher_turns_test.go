@@ -40,6 +40,7 @@ func (m *orderModel) lease(kinds []string, n int) (ids []jobs.ID) {
 }
 
 func TestLeaseMany_listFollowsTheModel(t *testing.T) {
+	t.Parallel()
 	submitted := []string{"a", "a", "a", "b", "c", "unlisted"}
 	for seed := range uint64(4) {
 		f := start(t)

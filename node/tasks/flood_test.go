@@ -293,6 +293,7 @@ func TestOffers_shareIsFreedWhenWorkersLeave(t *testing.T) {
 }
 
 func TestExchange_floodLeavesRoomForOtherClients(t *testing.T) {
+	t.Parallel()
 	n := startShared(t)
 	long := strings.Repeat("<", 95) // JSON takes six bytes for each
 	for _, client := range []string{"a", "b", "c", "d"} {

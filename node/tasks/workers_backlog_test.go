@@ -14,6 +14,7 @@ import (
 )
 
 func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
+	t.Parallel()
 	f, ctx := start(t), t.Context()
 	hasToken := true
 	f.close()

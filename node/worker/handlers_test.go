@@ -147,6 +147,7 @@ func TestHandlers_passDataAndKeepOnlyTheJobsOutput(t *testing.T) {
 }
 
 func TestHandlers_recordFailuresAsTheClientsDo(t *testing.T) {
+	t.Parallel()
 	c := startNode(t)
 	startHandlers(t, c, 1, Handlers{})
 	for _, tt := range []struct {
@@ -170,6 +171,7 @@ func TestHandlers_recordFailuresAsTheClientsDo(t *testing.T) {
 }
 
 func TestHandlers_crashOrMalformedFrameFailsOnlyItsJob(t *testing.T) {
+	t.Parallel()
 	c := startNode(t)
 	startHandlers(t, c, 2, Handlers{})
 	g := newGate(t)
@@ -199,6 +201,7 @@ func TestHandlers_crashOrMalformedFrameFailsOnlyItsJob(t *testing.T) {
 }
 
 func TestHandlers_timeoutEndsTheHandlerAndItsChildren(t *testing.T) {
+	t.Parallel()
 	c := startNode(t)
 	startHandlers(t, c, 1, Handlers{})
 	for _, action := range []string{"hang", "deaf"} {
@@ -226,6 +229,7 @@ func TestHandlers_processThatObeysACancelIsKept(t *testing.T) {
 }
 
 func TestHandlers_jobThatNeverBeginsIsReleased(t *testing.T) {
+	t.Parallel()
 	c := startNode(t)
 	startHandlers(t, c, 1, Handlers{Command: []string{os.Args[0], fakeArgument, reportsBeginArgument}})
 	g := newGate(t)
@@ -240,6 +244,7 @@ func TestHandlers_jobThatNeverBeginsIsReleased(t *testing.T) {
 }
 
 func TestHandlers_deathBeforeReadingAJobCostsNoAttempt(t *testing.T) {
+	t.Parallel()
 	c := startNode(t)
 	startHandlers(t, c, 1, Handlers{})
 	for i := range 2 * 5 { // more than the failures that end a pool
@@ -257,6 +262,7 @@ func TestHandlers_deathBeforeReadingAJobCostsNoAttempt(t *testing.T) {
 }
 
 func TestHandlers_jobsThatSharedACrashRunAgainAlone(t *testing.T) {
+	t.Parallel()
 	c := startNode(t)
 	startHandlers(t, c, 3, Handlers{PerProcess: 3})
 	g := newGate(t)
@@ -282,6 +288,7 @@ func TestHandlers_jobsThatSharedACrashRunAgainAlone(t *testing.T) {
 }
 
 func TestHandlers_maxRSSReplacesAProcessBehindAWrapper(t *testing.T) {
+	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("unsupported: needs /proc")
 	}
@@ -324,6 +331,7 @@ func TestHandlers_renewalsCarryProgressLogAndCancellation(t *testing.T) {
 }
 
 func TestHandlers_shutdownReleasesRunningJobs(t *testing.T) {
+	t.Parallel()
 	c := startNode(t)
 	w := startHandlers(t, c, 1, Handlers{})
 	g := newGate(t)
@@ -338,6 +346,7 @@ func TestHandlers_shutdownReleasesRunningJobs(t *testing.T) {
 }
 
 func TestHandlers_failedStartNamesItsCause(t *testing.T) {
+	t.Parallel()
 	c := startNode(t)
 	const hello = `{"type":"hello","protocol":1,"kinds":["a"]}`
 	say := func(line string) string { return "echo '" + line + "' >&3; " }

@@ -36,6 +36,7 @@ func (l *fakeLease) Fail(context.Context, *exec.Result, error) error { return l.
 func (l *fakeLease) Release(context.Context) error                   { return l.record("release") }
 
 func TestDrive_reportsOneOutcome(t *testing.T) {
+	t.Parallel()
 	failed, refused := errors.New("failed"), errors.New("refused")
 	for _, test := range []struct {
 		name          string

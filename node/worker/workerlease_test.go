@@ -95,6 +95,7 @@ func awaitJob(t *testing.T, c *client.Client, id jobs.ID, isDone func(jobs.View)
 func hasEnded(v jobs.View) bool { return v.Ended() }
 
 func TestWorker_leasesAndReportsInBatches(t *testing.T) {
+	t.Parallel()
 	const n = 60
 	for _, isOldNode := range []bool{false, true} {
 		c := startNode(t)
@@ -120,6 +121,7 @@ func TestWorker_leasesAndReportsInBatches(t *testing.T) {
 }
 
 func TestWorker_listsFixedCommandsOrFallsBack(t *testing.T) {
+	t.Parallel()
 	for _, isOldNode := range []bool{false, true} {
 		c := startNode(t)
 		counted, counts := countRequests(t, c, isOldNode)
@@ -140,6 +142,7 @@ func TestWorker_listsFixedCommandsOrFallsBack(t *testing.T) {
 }
 
 func TestWorker_timeInItsQueueIsNoPartOfAnAttempt(t *testing.T) {
+	t.Parallel()
 	c, gate := startNode(t), filepath.Join(t.TempDir(), "open")
 	ids := submitAll(t, c, 12, func(i int) client.Task {
 		switch i {

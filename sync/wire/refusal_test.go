@@ -232,8 +232,10 @@ func TestDamageIsRefused(t *testing.T) {
 		frames[name] = AppendRow(nil, &r)
 	}
 	for name, frame := range frames {
+		r := NewFrameReader(nil)
 		next := func(b []byte) error {
-			_, _, err := NewFrameReader(bytes.NewReader(b)).Next()
+			r.Reset(bytes.NewReader(b))
+			_, _, err := r.Next()
 			return err
 		}
 		stream := slices.Concat(frame, frame) // so that a longer one has bytes to take

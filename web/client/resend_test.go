@@ -38,6 +38,7 @@ func (f *reportRefuser) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestServe_resendsRefusedReports(t *testing.T) {
+	t.Parallel()
 	for code, status := range map[jobs.Code]int{jobs.CodeDiskFull: 507, jobs.CodeBusy: 503, jobs.CodeLimited: 429} {
 		for outcome, want := range map[string]jobs.Rank{"small": jobs.Completed, "large": jobs.Completed, "failure": jobs.Failed} {
 			t.Run(fmt.Sprint(code, " ", outcome), func(t *testing.T) {

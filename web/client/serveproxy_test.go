@@ -37,6 +37,7 @@ func behindProxy(c *client.Client, f interceptor) *client.Client {
 }
 
 func TestServe_outlastsForeignResponses(t *testing.T) {
+	t.Parallel()
 	for name, page := range map[string]struct {
 		status      int
 		media, body string

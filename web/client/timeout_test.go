@@ -54,6 +54,7 @@ func (f freezingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // Guarantee: lost-workers.
 func TestTimeout_silentWorkerLosesItsLease(t *testing.T) {
+	t.Parallel()
 	for name, loop := range workerLoops {
 		t.Run(name, func(t *testing.T) {
 			c := newNodeClient(t)
@@ -70,6 +71,7 @@ func TestTimeout_silentWorkerLosesItsLease(t *testing.T) {
 }
 
 func TestTimeout_workerFailsAHandlerThatDoesNotReturn(t *testing.T) {
+	t.Parallel()
 	for name, loop := range workerLoops {
 		t.Run(name, func(t *testing.T) {
 			c := newNodeClient(t)

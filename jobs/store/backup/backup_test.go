@@ -19,6 +19,7 @@ import (
 // TestBackup copies a database during writes: jobs acknowledged before are in
 // the copy, unchanged, and the copy is sound.
 func TestBackup(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
 	if _, err := s.JobTable.Enqueue(t.Context(), storetest.HashJobs(t, 5000, 9)); err != nil {
@@ -89,6 +90,7 @@ func TestBackup(t *testing.T) {
 
 // TestRestoreRefuses covers damaged backups and target directories that are not empty.
 func TestRestoreRefuses(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{DSN: "&_pragma=synchronous(OFF)"})
 	if _, err := s.JobTable.Enqueue(t.Context(), storetest.HashJobs(t, 100, 9)); err != nil {

@@ -24,6 +24,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/backup"
+	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/storetest"
 )
 
@@ -63,6 +64,7 @@ func openStore(t *testing.T, dir string) *store.Store {
 // sampleStore returns a closed data directory with the jobs of sampleBlobs, and a hash job.
 func sampleStore(t *testing.T) string {
 	dir := storetest.FastDir(t)
+	dbtest.Init(t, dir)
 	s := openStore(t, dir)
 	for _, b := range sampleBlobs {
 		u, err := s.Blobs.Upload(t.Context(), bytes.NewReader(b.data), 1<<20)
@@ -107,6 +109,7 @@ func fixtureStore(t *testing.T, name string) string {
 }
 
 func TestCreate_everySchemaIsCompleteIfIntact(t *testing.T) {
+	t.Parallel()
 	names, err := filepath.Glob("../testdata/v*.sql")
 	jobstest.Check(t, err)
 	for _, name := range names {
@@ -120,6 +123,7 @@ func TestCreate_everySchemaIsCompleteIfIntact(t *testing.T) {
 
 func TestCreateInFolder_damageInTheDatabaseKeepsTheGoodBackup(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	schema7 := func(t *testing.T) string { return fixtureStore(t, "v7_programs.sql") }
 	for name, tc := range map[string]struct {
 		store        func(*testing.T) string
@@ -258,6 +262,7 @@ func checkSalvaged(t *testing.T, dir string, lost []string) {
 
 func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	complete := backupBytes(t, sampleStore(t))
 	dir, gone := sampleStore(t), sampleBlobs[4]
 	jobstest.Check(t, os.Remove(blobPath(dir, gone.data)))
@@ -312,6 +317,7 @@ func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 }
 
 func TestSalvage_damagedBlobDoesNotExcuseOtherDamage(t *testing.T) {
+	t.Parallel()
 	current := backupBytes(t, sampleStore(t))
 	inputHash := sha512.Sum512(sampleBlobs[5].data)
 	for name, tc := range map[string]struct {

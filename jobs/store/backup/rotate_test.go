@@ -56,6 +56,7 @@ func (f backupFolder) holds(others []string, days ...int) {
 }
 
 func TestCreateInFolder_deletesOnlyOwnOldBackups(t *testing.T) {
+	t.Parallel()
 	f := newBackupFolder(t, t.TempDir())
 	f.mustBackup(backup.Rotation{}, 1, 0, 99)
 	newBackupFolder(t, f.folder).mustBackup(backup.Rotation{}, 2) // another pair's node a

@@ -68,6 +68,7 @@ func refusal(t *testing.T, stream []byte) string {
 
 func TestStream_hasTheBytesOfAFileAndRestores(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	large := numbered(1, 3<<20)
 	for name, prepare := range map[string]func() string{
 		"no_jobs":    func() string { dir := storetest.FastDir(t); jobstest.Check(t, inputs(dir, 0, 0)); return dir },

@@ -122,6 +122,7 @@ func readBlob(s *Segment, b Blob) ([]byte, error) {
 }
 
 func TestOpen_damageNeverYieldsAWrongRecordOrOutput(t *testing.T) {
+	t.Parallel()
 	state := t.TempDir()
 	first := begin(t, state, testRun, Invocation{})
 	var records []Record

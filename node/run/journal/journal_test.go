@@ -93,6 +93,7 @@ func runOnce(j *Journal, name string, execute func()) (bool, error) {
 }
 
 func TestClaim_concurrentInvocationsRunEachJobOnce(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		hasHosts bool
 		key      string // the invocations are then of different runs

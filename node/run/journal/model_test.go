@@ -39,6 +39,7 @@ var modelJobs = []string{"a", "b", "c", "d"}
 
 func TestJournal_matchesModel(t *testing.T) {
 	jobstest.SkipIfRace(t)
+	t.Parallel()
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &model{T: t, rng: rand.New(rand.NewPCG(seed, 0)), state: t.TempDir(), jobs: map[string]modelJob{}}

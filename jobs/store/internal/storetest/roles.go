@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"workmanager/jobs/store/internal/datadir"
 )
 
 // Roles are the functions that a test binary can run instead of tests, in a separate process that may
@@ -16,6 +18,9 @@ const roleVar = "WORKMANAGER_STORE_TEST_ROLE"
 
 // Main runs the role that Self has chosen, or else the tests.
 func Main(m *testing.M) {
+	if err := datadir.InitSQLite(); err != nil { // a test may open a database without a store
+		panic(err)
+	}
 	role, ok := os.LookupEnv(roleVar)
 	if !ok {
 		os.Exit(m.Run())

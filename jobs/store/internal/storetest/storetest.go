@@ -12,14 +12,16 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/jobs/store/dbtest"
 )
 
-// Open opens a store in dir and runs its writer until the test ends.
+// Open opens a store in dir and runs its writer until the test ends. A new database comes from dbtest.
 func Open(tb testing.TB, dir string, opt store.Options) *store.Store {
 	tb.Helper()
 	if opt.Node == "" {
 		opt.Node = "a"
 	}
+	dbtest.Init(tb, dir)
 	s, err := store.Open(context.Background(), dir, opt)
 	if err != nil {
 		tb.Fatal(err)
