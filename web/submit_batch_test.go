@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -199,6 +200,7 @@ func TestBatch_memory_is_flat(t *testing.T) {
 	if testing.Short() {
 		t.Skip("tier: sends a million lines")
 	}
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // the bound includes garbage
 	const n = 1_000_000
 	var most atomic.Uint64
 	groups := atomic.Int64{}

@@ -72,10 +72,12 @@ func TestRowRoundTrip(t *testing.T) {
 	var d RowDecoder
 	var b []byte
 	var before jobs.Row
+	frames := NewFrameReader(nil)
 	for n := range 20_000 {
 		r := randomRow(rng)
 		b = AppendRow(b[:0], &r)
-		kind, payload, err := NewFrameReader(bytes.NewReader(b)).Next()
+		frames.Reset(bytes.NewReader(b))
+		kind, payload, err := frames.Next()
 		if err != nil || kind != KindRow {
 			t.Fatalf("row %d, %+v: frame of kind %d, %v", n, r, kind, err)
 		}
