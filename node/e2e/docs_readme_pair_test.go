@@ -154,7 +154,7 @@ func (p *readmePair) awaitBusyScreens(n *harness.Node, open, completed int) {
 	}
 	lanes := p.fleet(n).Instances[0].Lanes
 	for _, name := range workers {
-		p.awaitScreen(n, "fleet ls", fmt.Sprintf(`%s +working +%d/%[2]d `, name, lanes))
+		p.awaitScreen(n, "fleet ls", fmt.Sprintf(`%s +working +%d `, name, lanes))
 	}
 	p.awaitScreen(n, "fleet explain --limit 1", `no change: the backlog.* needs [1-9]`)
 	p.awaitScreen(n, "status", fmt.Sprintf(`WORKERS\n *%d +%d +%d +0 +0 +2 cores`, open-2*lanes, 2*lanes, completed))

@@ -76,7 +76,7 @@ export function Nodes({ s }) {
   const rows = [
     ["State", mark(nodeState(s)), html`${mark(session(p))}<span class="soft">${isDown || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`],
     ["Copy of the other's jobs", mark(copyHere(p)), mark(copyAtPeer(p))],
-    ["Unreplicated", plural(p.under_replicated, "job") + (lag && ", " + lag), isDown ? "unknown" : plural(p.behind, "row")],
+    ["Unreplicated", plural(p.under_replicated, "job") + (lag && ", " + lag), isDown ? "unknown" : (p.behind ? "up to " : "") + plural(p.behind, "job")],
     ...(programs ? [["Program jobs queued, running", `${count(programs.queued)}, ${count(programs.leased)}`, "shared"]] : []),
     ...(usesHashWorkers(s) ? hashRows : []),
     ["Clock", "–", isDown ? "–" : skew < 0.05 ? "in sync" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],

@@ -18,7 +18,7 @@ export function estimate(s, n) {
   if (!s || !(n >= 1)) return "How many times SHA-512 is applied, 1 to 2^53.";
   if (n === 1) return "Completes immediately: the node hashes the data during the upload.";
   const f = s.fleet, speed = s.lane_rate;
-  if (!speed && !s.Workers) return f.kind === "none" || f.paused ? "No worker is connected: the job would wait." : `No worker is running. One will be launched, ready in about ${about(f.boot_seconds)}.`;
+  if (!speed && !s.Workers) return f.kind === "none" || f.paused ? "No worker is connected: the job would wait." : "No worker is running. One will be launched.";
   const words = [];
   words.push(speed ? sentence(about(n / speed) + " of computing: one chain, one lane") : "Duration unknown: this node has no rate yet.");
   if (s.queued > 0 && s.forecast.left_seconds) words.push(`${plural(s.queued, "job")} queued ahead, finishing in ${roughly(s.forecast.left_seconds)}.`);

@@ -90,7 +90,7 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][]any) {
 	header = []string{"INSTANCE", "STATE", "SLOT", "TYPE", "ZONE", "MARKET", "JOBS/LANES", "AGE", "SEEN", "PRICE"}
 	if fleet.Kind == node.FleetProcess {
-		header = []string{"WORKER", "STATE", "JOBS/LANES", "SEEN"}
+		header = []string{"WORKER", "STATE", "JOBS", "SEEN"}
 	}
 	hasHandlers := slices.ContainsFunc(fleet.Instances, func(i api.Instance) bool { return i.Handlers != "" })
 	if hasHandlers {
@@ -118,7 +118,7 @@ func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][
 		load := fmt.Sprintf("%d/%d", i.Leases, i.Lanes)
 		row := []any{i.ID, i.State, slot, cmp.Or(i.Type, "unknown"), i.Zone, market, load, age, seen, formatHourlyPrice(i.PricePerHour)}
 		if fleet.Kind == node.FleetProcess {
-			row = []any{i.ID, i.State, load, seen}
+			row = []any{i.ID, i.State, i.Leases, seen}
 		}
 		if hasHandlers {
 			row = append(row, display.Printable(i.Handlers))

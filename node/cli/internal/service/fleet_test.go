@@ -86,7 +86,7 @@ func TestStatus_of_a_client(t *testing.T) {
 func TestFleet_workerKnownOnlyFromItsReports(t *testing.T) {
 	for kind, want := range map[string]string{
 		"ec2":     "x idle unknown unknown 0/0 unknown n/a",
-		"process": "WORKER STATE JOBS/LANES SEEN x idle 0/0",
+		"process": "WORKER STATE JOBS SEEN x idle 0",
 	} {
 		var out bytes.Buffer
 		f := api.FleetStatus{Kind: kind, Instances: []api.Instance{{ID: "x", State: "idle", Slot: -1}}}

@@ -283,7 +283,7 @@ func printPeer(stdout io.Writer, s api.Status) error {
 	if peer.Since != nil {
 		since = display.Duration(s.Now.Sub(*peer.Since).Truncate(time.Second)) // as in the forecast
 	}
-	copied := "complete"
+	copied := "up to date"
 	switch {
 	case peer.Refilling:
 		copied = "refilling"
@@ -291,6 +291,8 @@ func printPeer(stdout io.Writer, s api.Status) error {
 		copied = "incomplete"
 	case peer.Session == "down":
 		copied = "stale"
+	case peer.Session != "sync" || peer.Stale != "":
+		copied = "lagging"
 	}
 	var behind any = peer.Behind
 	clock := doctor.DescribeSkew(peer.SkewSeconds)

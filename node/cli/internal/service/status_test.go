@@ -105,7 +105,7 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		want   []string
 		not    string
 	}{
-		"sync": {nil, []string{"30 5 9 0 0 3 cores for hash jobs", "a current 2 ", "b in sync 1 ", "b in sync 12s 0 0s 0 complete in sync"}, "down"},
+		"sync": {nil, []string{"30 5 9 0 0 3 cores for hash jobs", "a current 2 ", "b in sync 1 ", "b in sync 12s 0 0s 0 up to date in sync"}, "down"},
 		"gone": {func(s *api.Status) {
 			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
 			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
@@ -119,9 +119,9 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		"fair": {func(s *api.Status) {
 			s.Kinds = []api.KindStatus{{Kind: "x", Fair: true}, {Kind: "y", Fair: true, Limit: &api.KindLimit{Concurrency: 2}}}
 		}, []string{"LIMIT x 0 0 0 0 0 - fair y", "2 at once, fair"}, ""},
-		"catchup":   {func(s *api.Status) { s.Peer.Session = "catchup" }, []string{"b catching up 1 ", "b catching up 12s"}, "b in sync"},
+		"catchup":   {func(s *api.Status) { s.Peer.Session = "catchup" }, []string{"b catching up 1 ", "b catching up 12s", "lagging"}, "b in sync"},
 		"long gone": {func(s *api.Status) { s.Peer.Session, s.Peer.LagSeconds = "down", 20 }, []string{"b down", "over 20s"}, ""},
-		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 refilling"}, "0 complete"},
+		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 refilling"}, "0 up to date"},
 		"current":   {func(s *api.Status) { s.State = api.NodeCurrent }, []string{"a current 2 "}, "leases no jobs"},
 		"behind": {func(s *api.Status) {
 			s.State, s.Peer.Stale = api.NodeBehind, "it is catching up"
