@@ -70,3 +70,21 @@ func TestScheduler_countsProcessesOfOtherNode(t *testing.T) {
 		}
 	}
 }
+
+func TestFleet_showsTheNewestReportOfAWorker(t *testing.T) {
+	w := newWorld(t, 1, ec2test.Options{})
+	a, b, tick := pairOf(w)
+	w.wanted = 1
+	tick(20)
+	for _, s := range []*ec2.Scheduler{a, b} {
+		before := s.Fleet(w.now).Machines[0]
+		report := ec2.Worker{Instance: before.ID, Leases: before.Leases + 3, SeenAt: w.now}
+		if got := s.Fleet(w.now, report).Machines[0]; got.Leases != report.Leases || got.Phase != "working" {
+			t.Errorf("with a newer report: %+v", got)
+		}
+		report.SeenAt = before.SeenAt.Add(-1)
+		if got := s.Fleet(w.now, report).Machines[0]; got.Leases != before.Leases {
+			t.Errorf("with an older report: %+v", got)
+		}
+	}
+}

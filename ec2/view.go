@@ -94,8 +94,9 @@ type FleetMachine struct {
 	Versions []Version
 }
 
-// Fleet returns a snapshot of the fleet. It does not call the cloud.
-func (s *Scheduler) Fleet(now time.Time) Fleet {
+// Fleet returns a snapshot of the fleet. It does not call the cloud. current has this node's workers as they are now,
+// which replace the older reports of the last decision.
+func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := Fleet{
@@ -119,6 +120,7 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 		if m.isDead() || !now.Before(m.presumedAliveUntil) {
 			continue
 		}
+		m = m.withNewestReport(current)
 		x := FleetMachine{Instance: m.Instance, Phase: m.phase(now), Price: m.price, Versions: m.handlers.versions}
 		if m.worker != nil {
 			x.Worker = *m.worker
@@ -134,14 +136,25 @@ func (s *Scheduler) Fleet(now time.Time) Fleet {
 		}
 	}
 	for _, w := range s.unlistedWorkers(now) {
-		w.Leases += running[w.Instance]
-		m := s.unlistedMachine(now, w)
-		f.Machines = append(f.Machines, FleetMachine{Instance: m.Instance, Worker: w, Phase: m.phase(now), Versions: s.unlistedVersions[m.ID]})
+		m := s.unlistedMachine(now, w).withNewestReport(current)
+		m.worker.Leases += running[m.ID]
+		f.Machines = append(f.Machines, FleetMachine{Instance: m.Instance, Worker: *m.worker, Phase: m.phase(now), Versions: s.unlistedVersions[m.ID]})
 	}
 	slices.SortFunc(f.Machines, func(a, b FleetMachine) int {
 		return cmp.Or(cmp.Compare(a.Slot, b.Slot), a.LaunchedAt.Compare(b.LaunchedAt), cmp.Compare(a.ID, b.ID))
 	})
 	return f
+}
+
+// withNewestReport returns a copy of m with its worker's entry in reports, unless m has a newer one.
+func (m *machine) withNewestReport(reports []Worker) *machine {
+	updated := *m
+	for _, w := range reports {
+		if w.Instance == m.ID && (m.worker == nil || !w.SeenAt.Before(m.worker.SeenAt)) {
+			updated.worker = &w
+		}
+	}
+	return &updated
 }
 
 // unlistedWorkers returns the workers that report to either node from machines that

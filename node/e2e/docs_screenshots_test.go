@@ -127,7 +127,8 @@ func TestScreenshots_fleet(t *testing.T) {
 	b.press("Drain " + is[1].ID)
 	b.do(chromedp.Click("dialog[open] .danger"))
 	b.until(20*time.Second, "#decisions", "drain "+is[1].ID)
-	harness.Pause(2 * time.Second)
+	f.state(time.Minute, "the drained worker is replaced", func(now []api.Instance) bool { return len(now) == 4 && len(working(now)) == 4 })
+	harness.Pause(5 * time.Second) // the new worker reports its rate
 	shoot("fleet-light")
 }
 

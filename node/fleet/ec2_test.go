@@ -69,7 +69,7 @@ func TestEC2_whatOnlyALaunchNeedsBlocksOnlyLaunches(t *testing.T) {
 				for k, v := range ec2test.Environment(server.URL) {
 					t.Setenv(k, v)
 				}
-				m := &Manager{Deps: Deps{Cluster: "test", CAFile: os.DevNull, Programs: testPrograms(t), Now: time.Now, Log: slog.New(slog.DiscardHandler)}}
+				m := &Manager{Deps: Deps{Backlog: &oneJob{}, Cluster: "test", CAFile: os.DevNull, Programs: testPrograms(t), Now: time.Now, Log: slog.New(slog.DiscardHandler)}}
 				cloud := &ec2Cloud{Deps: &m.Deps, cfg: Config{
 					Kind: EC2, Image: "ami-1", Subnets: []string{"subnet-a=zone-1"}, SecurityGroup: "sg-1", Nodes: []string{"https://127.0.0.1:5000"},
 				}}

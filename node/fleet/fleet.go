@@ -309,7 +309,8 @@ func (m *Manager) status(decisions int) api.FleetStatus {
 		}
 		return st
 	}
-	st := fleetStatus(s.Fleet(m.Now()))
+	demand, _ := m.Backlog.Demand(context.Background()) // from memory; after an error, the last reports are shown
+	st := fleetStatus(s.Fleet(m.Now(), demand.Workers...))
 	for _, e := range s.Decisions(max(decisions, 1)) {
 		st.Decisions = append(st.Decisions, fleetDecision(e))
 	}

@@ -39,7 +39,7 @@ func TestFleet_onlyItsOwnRouteHasTheStderrOfAFailedVersion(t *testing.T) {
 	cfg := ec2test.Config()
 	cfg.Runs, cfg.Shapes = jobs.RunsHandlers, shapesOf(cfg.Types)
 	s := ec2.New(cfg, ec2.Deps{Cloud: ec2test.New(ec2test.Options{Now: now}).Cloud("1"), Backlog: &brokenHandler{}})
-	m := Manager{Deps: Deps{Now: now}}
+	m := Manager{Deps: Deps{Backlog: &oneJob{}, Now: now}}
 	m.scheduler.Store(s)
 	for range 2 {
 		if err := s.Step(t.Context(), now()); err != nil {
@@ -68,7 +68,7 @@ func TestFleet_as_the_API_shows_it(t *testing.T) {
 	cfg.Cluster, cfg.Types, cfg.Subnets, cfg.Prices = "test", []string{"c7a.large"}, []ec2.Subnet{{ID: "subnet-a", Zone: "zone-a"}}, map[string]float64{"c7a.large": 0.1}
 	cloud := ec2test.New(ec2test.Options{Now: func() time.Time { return now }, Boot: 20 * time.Second})
 	b := &oneJob{}
-	f := Manager{Deps: Deps{Now: func() time.Time { return now }, Log: slog.New(slog.DiscardHandler)}}
+	f := Manager{Deps: Deps{Backlog: &oneJob{}, Now: func() time.Time { return now }, Log: slog.New(slog.DiscardHandler)}}
 	f.scheduler.Store(ec2.New(cfg, ec2.Deps{Cloud: cloud.Cloud("1"), Backlog: b, OnDecision: f.onDecision}))
 	step := func() {
 		t.Helper()
