@@ -59,7 +59,7 @@ func TestScreenshots_runs(t *testing.T) {
 	submit("xz&run=invoices-2025", "invoice-%03d.csv", 12, func(i int) string { return log(i + 30) })
 	submit("gunzip&run=downloads&retries=1", "census-200%d.csv.gz", 6, func(i int) string { return fmt.Sprint("<html>Not found: ", i) })
 	b.until(time.Minute, "#runs", "6 failed")
-	submit("render&run=julia-film", "frame-%03d.txt", 240, func(i int) string { return fmt.Sprint(i) })
+	submit("render&run=julia-film", "frame-%03d.txt", 480, func(i int) string { return fmt.Sprint(i) })
 	harness.Pause(time.Duration(harness.EnvInt(t, "WORKMANAGER_E2E_SHOTS_AFTER", 40)) * time.Second)
 
 	b.shootPage(dir, "#/", ".plot", "runs-light")

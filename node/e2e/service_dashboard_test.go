@@ -303,6 +303,18 @@ func TestDashboard_pages(t *testing.T) {
 		b.until(30*time.Second, "#age-text", "live")
 		b.holds(10*time.Second, `!document.body.hasAttribute("data-stale")`)
 	})
+
+	more("a cached job is marked, and a stopped node is not live", func(*testing.T) {
+		for range 2 {
+			p.a.AwaitJob(p.a.Enqueue("twice", 150_000), "completed", func(j api.Job) bool { return j.Value != "" })
+		}
+		b.open("#/jobs")
+		b.says("#list tbody tr", "cached")
+		b.lacks("#list tbody tr:nth-child(2)", "cached")
+		p.a.Stop()
+		b.says("#main", "The node did not answer")
+		b.lacks("#age-text", "live")
+	})
 }
 
 // paints says when the page first paints, at the best of some tries. 300 ms are

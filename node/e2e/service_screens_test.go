@@ -189,7 +189,7 @@ func TestDashboard_screens(t *testing.T) {
 	m := newTeam(t)
 	m.checkPage(t, "the login")
 	m.login("mara")
-	m.click("Command")
+	m.click("Program job")
 	m.do(chromedp.SetUploadFiles("#file", []string{inputFile(t, "one.txt", "a b"), inputFile(t, "two.txt", "c d")}))
 	m.fill("#command", "tr | wc"+kb.Enter)
 	m.says("#submit-error", "sh -c")

@@ -27,7 +27,7 @@ function Theme() {
 /** How old is what stands here? */
 function Age() {
   useTicks(1);
-  const old = dataAge(), stale = old > oldAfter;
+  const old = dataAge(), stale = state.isLost || old > oldAfter;
   useEffect(() => { document.body.toggleAttribute("data-stale", stale); }, [stale]);
   let text = state.tries > 1 ? "node unreachable, retrying" : "connecting";
   if (state.status) text = stale ? `data ${age(old)} old, reconnecting` : html`live<span class="optional"> ${clock(new Date(state.status.now), true)}</span>`;

@@ -1,6 +1,6 @@
 // Open jobs and workers over time, from the node's history.
 import { html, useState } from "./lib/preact-htm.js";
-import { clock, count, short } from "./format.js";
+import { clock, count, seconds, short } from "./format.js";
 import { state } from "./store.js";
 import { useData } from "./data.js";
 import { Card, Choice } from "./parts.js";
@@ -28,13 +28,21 @@ function Plot({ h }) {
       <svg viewBox="0 0 100 100" preserveAspectRatio="none"><path class="rule" d=${[0, 25, 50, 75, 100].map((y) => `M0 ${y}H100`).join("") + (i < last ? `M${x(i)} 0V100` : "")} />
         <path class="area" d=${`M0 100L${line}V100`} /><path class="depth" d=${"M" + line} />
         <path class="steps" d=${h.workers.map((n, i) => (i ? `H${x(i)}V` : "M0 ") + y(n, topWorkers)).join("")} /></svg></svg></div>
-    <p class="legend" aria-hidden="true"><span>${time(h.at[i])}</span><span><i class="key area"></i>open jobs ${count(open[i])}</span><span><i class="key steps"></i>workers ${count(h.workers[i])}${state.status?.Workers > 0 && " (each core for hash jobs counts as one)"}</span></p>`;
+    <p class="legend" aria-hidden="true"><span>${time(h.at[i])}</span><span><i class="key area"></i>open jobs ${count(open[i])}</span><span><i class="key steps"></i>connected workers ${count(h.workers[i])}${state.status?.Workers > 0 && " (each core for hash jobs counts as one)"}</span></p>`;
 }
 
-export function Chart() {
+/** Ends the history with the status s, so that the chart agrees with the rest of the page. */
+function untilNow(h, s) {
+  if (!s || seconds(s.now) <= h.at.at(-1)) return h;
+  const { jobs = { queued: 0, leased: 0 }, workers = 0 } = s.all_kinds ?? {};
+  const now = { at: seconds(s.now), queued: s.queued + jobs.queued, leased: s.leased + jobs.leased, workers: s.Workers + workers };
+  return Object.fromEntries(Object.entries(now).map(([key, value]) => [key, [...h[key], value]]));
+}
+
+export function Chart({ s }) {
   const [span, setSpan] = useState("1h");
   const [h, error] = useData("v1/history?span=" + span, span === "1h" ? 5 : 60);
   return html`<${Card} id="chart" title="Open jobs and workers" aside=${html`<${Choice} label="Time shown" value=${span} set=${setSpan} of=${[["1h", "1 h"], ["24h", "24 h"]]} />`}>
-    ${h?.at.length > 1 ? html`<${Plot} h=${h} />` : html`<p class="empty plot-empty">${error ?? (h && "Not enough history yet.")}</p>`}
+    ${h?.at.length > 1 ? html`<${Plot} h=${untilNow(h, s)} />` : html`<p class="empty plot-empty">${error ?? (h && "Not enough history yet.")}</p>`}
   <//>`;
 }

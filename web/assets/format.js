@@ -75,12 +75,6 @@ export function money(dollars) {
   return "$" + (micro / 1e6).toFixed(micro < 1e6 ? 3 : 2);
 }
 
-/** A rate, to one decimal below 100. */
-export function rate(n) {
-  if (n > 0 && n < 0.05) return "under 0.1/s";
-  return short(n >= 100 ? Math.round(n) : Math.round(n * 10) / 10) + "/s";
-}
-
 /** Converts an API timestamp to Unix seconds. */
 export function seconds(at) {
   return Date.parse(at) / 1000;

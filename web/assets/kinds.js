@@ -63,8 +63,7 @@ export function KindStatus({ k }) {
   const notes = [
     reason,
     k.workers.length && !isPrivate() && plural(k.workers.length, "worker"),
-    k.retrying && describeRetrying(k),
-    k.delayed > (k.retrying ?? 0) && count(k.delayed - (k.retrying ?? 0)) + " delayed",
+    k.delayed && count(k.delayed) + " delayed" + (k.retrying ? ` (${describeRetrying(k)})` : ""),
     k.overdue && count(k.overdue) + " overdue",
     limit && "limited to " + limit,
     k.cost && money(k.cost * 1000) + " for 1,000 jobs",
@@ -94,7 +93,7 @@ function Kind({ k, isBrief }) {
     <b>${count(k.totals[jobState])}</b> <span class="sub">${stateWord(jobState)}</span></a>`;
   return html`<li><div><h3><a class="name" href=${kindURL(k.kind)}>${breakable(k.program ?? k.kind)}</a></h3><${KindStatus} k=${k} /></div>
     <div class="counts">${["queued", "leased", "failed", "completed"].map(figure)}
-      <p title="The median duration of the latest 50 jobs"><b>${median === undefined ? "–" : duration(median)}</b> <span class="sub">median</span></p></div>
+      <p>${median !== undefined && html`<b>${duration(median)}</b> <span class="sub" title="The median duration of the latest 50 jobs">median</span>`}</p></div>
     <div class="acts"><${Pause} kind=${k.kind} /></div>
     ${!isBrief && html`<${NoWorker} k=${k} />`}</li>`;
 }

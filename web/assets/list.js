@@ -117,6 +117,8 @@ function Bulk({ jobs, all, filter, first, selectAll, clear }) {
 /** A name on one line. If its column is too narrow, it loses its start. */
 const clipped = (s, href) => href ? html`<a class="clip tail" href=${href} title=${plain(s)}>${text(s)}</a>` : html`<span class="clip tail" title=${plain(s)}>${text(s)}</span>`;
 
+const isCached = (j) => j.value && j.iterations > 1 && j.finished_at === j.created_at;
+
 function ageCell(j) {
   const now = state.status ? seconds(state.status.now) : Date.now() / 1000;
   const finished = j.finished_at ? ", finished " + when(j.finished_at, true) : "";
@@ -126,6 +128,7 @@ function ageCell(j) {
 /**
  * The columns of a list. A page omits a column if none of its jobs has a value. cell renders a value, and word labels it on a
  * narrow screen. only limits a column to the lists of runs or to the others, unless the list is sorted by it.
+ * missing fills the cell of a job without a value.
  */
 const columns = [
   { title: "Kind", only: "jobs", value: (j) => j.kind || "sha512 × " + short(j.iterations), cell: (kind) => clipped(kind) },
@@ -136,8 +139,8 @@ const columns = [
   { title: "Owner", word: "by", only: "jobs", value: (j) => j.owner !== state.you.name && j.owner, cell: (owner) => clipped(owner) },
   { title: "State", look: "state", value: (j) => j.state, cell: (_, j) => html`<${State} state=${j.state} delayed=${j.delayed} />` },
   { title: "Age", word: "age", look: "num", value: ageCell },
-  { title: "Attempts", word: "attempts", look: "num", value: (j) => j.attempts, cell: count },
-  { title: "Duration", word: "duration", look: "num", sort: "time", value: (j) => j.seconds ?? j.run_seconds, cell: lasted },
+  { title: "Attempts", word: "attempts", look: "num", value: (j) => j.attempts, cell: count, missing: (j) => isCached(j) && "cached" },
+  { title: "Duration", word: "duration", look: "num", sort: "time", value: (j) => j.seconds ?? j.run_seconds, cell: lasted, missing: (j) => !j.kind && "not timed" },
   { title: "CPU", word: "CPU", look: "num", sort: "cpu", only: "run", value: (j) => j.cpu_seconds, cell: lasted },
   { title: "Memory", word: "memory", look: "num", sort: "memory", only: "run", value: (j) => j.max_rss_bytes, cell: bytes },
   { title: "Host", word: "on", sort: "host", only: "run", value: (j) => j.host, cell: (host) => clipped(host) },
@@ -157,7 +160,7 @@ function ColumnHeader({ column, isSortable, sort, urlWith }) {
 function Cell({ column, j }) {
   const { look, word, cell = (value) => value } = column;
   const value = column.value(j);
-  const content = value ? cell(value, j) : null;
+  const content = value ? cell(value, j) : column.missing?.(j);
   return look === "job" ? html`<th scope="row" class=${look}>${content}</th>` : html`<td class=${look} data-word=${word}>${content}</td>`;
 }
 

@@ -34,8 +34,10 @@ export function session(p) {
 
 /** Whether this node is current, behind or alone, and accepts jobs. */
 function nodeState(s) {
-  if (!s.writable) return ["■", "bad", "read only, " + s.state];
-  return s.state === "current" ? ["●", "good", s.state] : ["▲", "warn", s.state];
+  const isCurrent = s.state === "current";
+  if (!s.writable) return ["■", "bad", isCurrent ? "read only" : "read only, " + s.state];
+  if (!isCurrent) return ["▲", "warn", s.state];
+  return ["●", "good", s.peer.session === "sync" ? "in sync" : "ready"];
 }
 
 /** The state of this node's copy of the peer's jobs. */
@@ -64,21 +66,16 @@ export function Nodes({ s }) {
   const p = s?.peer;
   if (!s) return html`<${Card} id="nodes" title="Nodes"><p class="empty">Waiting for the first snapshot.</p><//>`;
   const paired = p.session !== "none", isDown = p.session === "down";
-  const here = localCores(s), programs = s.all_kinds?.jobs;
   const mark = ([m, level, word]) => html`<span class=${level}><span aria-hidden="true">${m}</span> ${word}</span>`;
   const heard = p.heard_at ? seconds(s.now) - seconds(p.heard_at) : 0;
   const skew = Math.abs(p.clock_skew_seconds);
   const lag = p.lag_seconds >= 20 ? "over 20 s" : p.lag_seconds > 0 ? about(p.lag_seconds) + " old" : "";
-  const hashRows = [
-    ["Hash jobs queued, running", `${count(s.queued)}, ${count(s.leased)}`, "shared"],
-    ["Cores for hash jobs", count(here), p.heard && !isDown ? count(p.workers) : "unknown"],
-  ];
+  const cores = ["Cores for hash jobs", count(localCores(s)), p.heard && !isDown ? count(p.workers) : "unknown"];
   const rows = [
     ["State", mark(nodeState(s)), html`${mark(session(p))}<span class="soft">${isDown || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`],
     ["Copy of the other's jobs", mark(copyHere(p)), mark(copyAtPeer(p))],
     ["Unreplicated", plural(p.under_replicated, "job") + (lag && ", " + lag), isDown ? "unknown" : (p.behind ? "up to " : "") + plural(p.behind, "job")],
-    ...(programs ? [["Program jobs queued, running", `${count(programs.queued)}, ${count(programs.leased)}`, "shared"]] : []),
-    ...(usesHashWorkers(s) ? hashRows : []),
+    ...(usesHashWorkers(s) ? [cores] : []),
     ["Clock", "–", isDown ? "–" : skew < 0.05 ? "in sync" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],
   ];
   const other = p.node && p.api ? html`<a href=${`http${s.certificate ? "s" : ""}://${p.api}/`}>${p.node}</a>` : p.node ?? "peer";
@@ -125,10 +122,10 @@ export function Workers({ s }) {
   <//>`;
 }
 
-/** Lists the machines of active runs, and the machines on which the latest jobs of runs ended. */
+/** Lists the machines of active runs. A private node, which has no workers, adds those on which the latest jobs ended. */
 function RunMachines({ s }) {
   const [list, error] = useData("v1/runs?limit=50");
-  const recent = (state) => useData(list?.runs.length && `v1/jobs?state=${state}&order=newest&limit=200`, 10)[0]?.jobs ?? [];
+  const recent = (state) => useData(s?.private && list?.runs.length && `v1/jobs?state=${state}&order=newest&limit=200`, 10)[0]?.jobs ?? [];
   const machines = new Map();
   const add = (name, run) => {
     if (!machines.has(name)) machines.set(name, { slots: 0, runs: new Set(), last: 0 });
@@ -144,11 +141,11 @@ function RunMachines({ s }) {
   if (!machines.size && !s?.private) return null;
   return html`<${Card} id="hosts" title="Machines of runs" wide><${Problem} error=${error} />
     ${machines.size ? html`<${Scroll} label="Table of machines" tall><table class="wrap live"><caption class="hidden">Machines that execute the jobs of runs</caption>
-      <thead><tr>${["Machine", "Slots now", "Runs", "Last job"].map((h) => html`<th scope="col">${h}</th>`)}</tr></thead>
+      <thead><tr>${["Machine", "Slots now", "Runs", ...s?.private ? ["Last job"] : []].map((h) => html`<th scope="col">${h}</th>`)}</tr></thead>
       <tbody>${[...machines].sort(([a, x], [b, y]) => !x.slots - !y.slots || a.localeCompare(b)).map(([name, m]) => html`<tr key=${name}>
-        <th scope="row"><code>${text(name)}</code></th><td>${m.slots ? count(m.slots) : "–"}</td>
+        <th scope="row"><code>${text(name)}</code></th><td>${count(m.slots)}</td>
         <td>${[...m.runs].slice(0, 3).map((run, i) => html`${i > 0 && ", "}<a href=${runURL(run)}>${text(runName(run))}</a>`)}${m.runs.size > 3 && ` and ${m.runs.size - 3} more`}</td>
-        <td class="nowrap">${m.last ? when(m.last, true) : "–"}</td></tr>`)}</tbody></table><//>`
+        ${s?.private && html`<td class="nowrap">${m.last ? when(m.last, true) : "–"}</td>`}</tr>`)}</tbody></table><//>`
     : html`<p class="empty">None yet. This machine and the hosts of <code>workmanager run</code> appear when a run starts.</p>`}<//>`;
 }
 

@@ -1,6 +1,6 @@
 // The overview page: forecast, problems, job counts, kinds and recent runs.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
-import { about, abridgeList, age, clock, count, money, plain, plural, rate, seconds, when } from "./format.js";
+import { about, abridgeList, age, clock, count, money, plain, plural, seconds, when } from "./format.js";
 import { isPrivate, state } from "./store.js";
 import { jobsURL, kindURL, useData } from "./data.js";
 import { Pause } from "./actions.js";
@@ -162,13 +162,13 @@ function Tiles({ s, t, oldest, list }) {
   const hasPrograms = kinds.some((k) => k.kind !== "sha512");
   const tile = (name, href, value, sub, warn) => html`<${Tile} name=${name} href=${href} value=${value} note=${sub} warn=${warn} />`;
   const jobs = (name, state, sub, warn) => tile(name, jobsURL({ state }), t ? count(t[state]) + (t.at_least ? "+" : "") : "–", s && t && sub(), warn);
-  const f = s?.fleet, done = s && s.forecast.rate_completed + (s.all_kinds?.rate_completed ?? 0);
+  const f = s?.fleet;
   return html`<nav class="card tiles live" aria-label="Jobs by state">
     ${jobs("Queued", "queued", () => t.queued ? describeQueued(s, oldest, Math.min(delayed, t.queued)) : "none")}
     ${jobs("Running", "leased", () => s.private ? t.leased ? "" : "none" : describeWorkers(s))}
     ${hasPrograms && tile("Retrying", jobsURL({ state: "retrying" }), count(retrying), retrying ? "▲ see why" : "none", retrying)}
     ${jobs("Failed", "failed", () => t.failed ? "▲ see why" : "none", t?.failed)}
-    ${jobs("Completed", "completed", () => [done && rate(done), t.cancelled && count(t.cancelled) + " cancelled"].filter(Boolean).join(", ") || describeRetention(s))}
+    ${jobs("Completed", "completed", () => t.cancelled ? count(t.cancelled) + " cancelled" : describeRetention(s))}
     ${f?.kind === "ec2" && (!instanceCount(f) || f.price_per_hour != null) && tile("Cost now", "#/machines", instanceCount(f) ? perHour(f.price_per_hour) : "$0", `today ${f.spent_unknown ? "over " : ""}${money(f.spent_today ?? 0)}, list price`)}
   </nav>`;
 }
@@ -178,8 +178,6 @@ function Summary({ s }) {
   return html`<${Card} id="machines" title="Machines" aside=${html`<a href="#/machines">All machines</a>`}><p class="live">
     ${s.private ? "Runs use this machine and their ssh or Slurm hosts." : s.peer.session === "none" ? `Node ${s.node} has no peer.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : `Peer ${s.peer.node ?? ""}`.trim() + ":"} ${word}.</span>`} ${!s.private && `Connected: ${describeWorkers(s)}.`}${f.kind !== "none" && ` The fleet runs ${count(f.running)} of at most ${plural(f.max, "worker")}.`}</p><//>`;
 }
-
-const chart = html`<${Chart} />`; // reusing the element stops each snapshot from re-rendering the chart
 
 /** Reports whether the node serves an application: it has no hash jobs, and a kind that is used outside runs.
  * runList has only the latest runs. If there are more, a kind also needs a worker to count. */
@@ -219,7 +217,7 @@ export function Overview({ s }) {
   }
   return html`${head}${page.top}
     <div class=${isApplication ? "column" : "grid fill"}>
-      <div class="column">${page.left}${chart}</div>
+      <div class="column">${page.left}<${Chart} s=${s} /></div>
       <div class="column">${page.right}${submit}${page.belowForm}</div>
     </div>
     <${MyJobs} />${page.bottom}`;

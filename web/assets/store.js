@@ -26,6 +26,7 @@ const kept = load("workmanager.jobs", []);
 export const state = {
   status: null, // the newest Status
   seenAt: 0, // arrival of status, in milliseconds of performance.now
+  isLost: false, // the stream broke after status arrived
   you: { role: "client", tokens: false },
   jobs: new Map(), // the latest Job for each watched id; null if not found
   mine: Array.isArray(kept) ? kept.filter((id) => typeof id === "string" && idPattern.test(id)).slice(0, maxMine) : [],
@@ -120,6 +121,7 @@ export function connect() {
     state.status = JSON.parse(e.data);
     state.seenAt = performance.now();
     state.tries = 0;
+    state.isLost = false;
     changed();
   });
   es.addEventListener("decision", (e) => {
@@ -133,6 +135,8 @@ export function connect() {
     changed();
   });
   es.addEventListener("error", () => {
+    state.isLost = true;
+    changed();
     // A broken connection is opened again by the browser, a refused one is not.
     if (es.readyState !== EventSource.CLOSED || es !== stream) return;
     retry = setTimeout(connect, 3000);

@@ -127,7 +127,7 @@ export function Submit({ s, offered, isFolded }) {
   const submit = async (e) => {
     e.preventDefault();
     if (!files.length) return setError("Choose a file first: drop it, paste it, or use the button.");
-    if (!chain && !words) return setError("Give a program and its arguments, with all quotes closed. For pipes and variables: sh -c '…'");
+    if (!chain && !words) return setError("Give a kind and any arguments, with all quotes closed. For pipes and variables: sh -c '…'");
     if (!chain && /\{[./#]*\}/.test(command)) return setError("Only workmanager run expands {}. Here the program reads each file from stdin.");
     if (chain && !(n >= 1)) return setError(`${JSON.stringify(text)} is not a whole number from 1 to 9007199254740992 (2^53).`);
     setError("");
@@ -160,7 +160,7 @@ export function Submit({ s, offered, isFolded }) {
     setChain(on);
     keep("workmanager.chain", on);
   };
-  const type = html`<${Choice} label="Job type" value=${chain} set=${chooseType} of=${[[false, "Command"], [true, "Hash job"]]} />`;
+  const type = html`<${Choice} label="Job type" value=${chain} set=${chooseType} of=${[[false, "Program job"], [true, "Hash job"]]} />`;
   const form = html`
     <form onSubmit=${submit} onInput=${() => setChain(chain)} novalidate>
       <div class=${"drop" + (over ? " over" : "")} id="drop" onDragEnter=${drag} onDragOver=${drag} onDragLeave=${() => setOver(false)} onDrop=${drop}>
@@ -169,13 +169,13 @@ export function Submit({ s, offered, isFolded }) {
         <span id="file-name">${files.length ? html`<strong>${files[1] ? plural(files.length, "file") : plain(files[0].name)}</strong>, ${bytes(size)}` : "or drop them here, or paste text"}</span>
       </div>
       <div class="field">
-        ${chain ? html`<label for="iterations">Iterations</label>` : html`<label for="command">Command</label>`}
+        ${chain ? html`<label for="iterations">Iterations</label>` : html`<label for="command">Kind</label>`}
         <div class="row">
           ${chain ? html`<input type="text" id="iterations" inputmode="numeric" autocomplete="off" value=${text} aria-describedby="estimate" onInput=${(e) => setText(e.target.value)} />`
           : html`<input type="text" id="command" placeholder=${offered ?? "gzip"} autocapitalize="off" spellcheck=${false} value=${command} aria-describedby="estimate" onInput=${(e) => setCommand(e.target.value)} />`}
           <button type="submit" class="primary" id="enqueue" disabled=${part >= 0}>${chain ? "Enqueue" : "Run"}</button>
         </div>
-        <p class="hint" id="estimate">${chain ? estimate(s, n) : "A worker runs the program once per file, with the file as stdin. Stdout is kept as the output." + (state.you.tokens ? "" : " This node has no tokens, so give only the name of a kind, without arguments.")}</p>
+        <p class="hint" id="estimate">${chain ? estimate(s, n) : `Each file is the input of one job. Enter a kind that a worker offers${state.you.tokens ? ", and any arguments" : ""}.`}</p>
       </div>
       ${part >= 0 && size > 1 << 20 ? html`<progress max="1" value=${part} aria-label="Upload" />` : null}
       <p class="error" id="submit-error" role="alert">${error && "■ " + error}</p>

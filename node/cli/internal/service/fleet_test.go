@@ -74,7 +74,7 @@ func TestStatus_of_a_client(t *testing.T) {
 				line = l
 			}
 		}
-		if f := strings.Fields(line); len(f) < 5 || f[2] != "2" {
+		if f := strings.Fields(line); len(f) < 5 || f[3] != "2" {
 			t.Errorf("%s: %q, want 2 cores at node a", name, line)
 		}
 		if has := strings.Contains(out.String(), "KERNEL"); has != (name == "operator") {

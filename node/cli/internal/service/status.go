@@ -294,28 +294,32 @@ func printPeer(stdout io.Writer, s api.Status) error {
 	case peer.Session != "sync" || peer.Stale != "":
 		copied = "lagging"
 	}
-	var behind any = peer.Behind
+	behind := jobs.Plural(peer.Behind, "job")
 	clock := doctor.DescribeSkew(peer.SkewSeconds)
 	if peer.Session == "down" {
 		behind, clock = "unknown", "unknown"
 	}
 	return term.PrintTable(stdout,
-		[]string{"PEER", "REPLICATION", "FOR", "UNREPLICATED", "LAG", "BEHIND", "LOCAL COPY", "CLOCK"},
-		[][]any{{cmp.Or(peer.Node, "?"), describeSession(peer.Session), since, peer.UnderReplicated, formatLag(peer), behind, copied, clock}})
+		[]string{"PEER", "REPLICATION", "FOR", "TO SEND", "TO RECEIVE", "LOCAL COPY", "CLOCK"},
+		[][]any{{cmp.Or(peer.Node, "?"), describeSession(peer.Session), since, describeUnsent(peer), behind, copied, clock}})
 }
 
 // maxLag is the largest lag that a node measures, in seconds.
 const maxLag = 20
 
-// formatLag formats the age of the oldest row that the peer may lack.
-func formatLag(peer api.PeerStatus) string {
-	if peer.LagSeconds >= maxLag {
-		return "over 20s"
+// describeUnsent counts the jobs whose latest state the peer may lack, and gives the age of the oldest such change.
+func describeUnsent(peer api.PeerStatus) string {
+	count := jobs.Plural(peer.UnderReplicated, "job")
+	switch {
+	case peer.LagSeconds >= maxLag:
+		return count + ", over 20s old"
+	case peer.LagSeconds > 0:
+		return count + ", " + display.Duration(display.Seconds(peer.LagSeconds)) + " old"
 	}
-	return display.Duration(display.Seconds(peer.LagSeconds))
+	return count
 }
 
-// nodeState returns "current" for a node that is up to date and writable, and otherwise describes its state.
+// nodeState describes this node's state, in the same words as the peer's if both are in sync.
 func nodeState(s api.Status) string {
 	var states []string
 	if !s.Writable {
@@ -324,7 +328,10 @@ func nodeState(s api.Status) string {
 	if s.State != "" && s.State != api.NodeCurrent {
 		states = append(states, s.State)
 	}
-	return cmp.Or(strings.Join(states, ", "), api.NodeCurrent)
+	if len(states) == 0 && s.Peer.Session == "sync" {
+		return describeSession(s.Peer.Session)
+	}
+	return cmp.Or(strings.Join(states, ", "), "ready")
 }
 
 // peerState returns the peer's state as seen from this node.

@@ -105,11 +105,11 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		want   []string
 		not    string
 	}{
-		"sync": {nil, []string{"30 5 9 0 0 3 cores for hash jobs", "a current 2 ", "b in sync 1 ", "b in sync 12s 0 0s 0 up to date in sync"}, "down"},
+		"sync": {nil, []string{"30 5 9 0 0 3 cores for hash jobs", "a in sync 2 ", "b in sync 1 ", "b in sync 12s 0 jobs 0 jobs up to date in sync"}, "down"},
 		"gone": {func(s *api.Status) {
 			s.Peer.Session, s.Peer.Gone, s.Peer.Heard, s.Peer.Workers = "down", true, false, 0
 			s.Peer.UnderReplicated, s.Peer.LagSeconds = 3, 1.5
-		}, []string{"Node b has been down for 12 s; the latest state of up to 3 jobs", "b down unknown", "b down 12s 3 1.5s unknown stale unknown"}, "gone"},
+		}, []string{"Node b has been down for 12 s; the latest state of up to 3 jobs", "b down unknown", "b down 12s 3 jobs, 1.5s old unknown stale unknown"}, "gone"},
 		"split": {func(s *api.Status) {
 			s.Peer.Session, s.Forecast = "down", api.Forecast{State: api.ForecastSplit, Text: "Node b is down"}
 		}, []string{"Node b is down"}, "has been down"},
@@ -119,24 +119,24 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		"fair": {func(s *api.Status) {
 			s.Kinds = []api.KindStatus{{Kind: "x", Fair: true}, {Kind: "y", Fair: true, Limit: &api.KindLimit{Concurrency: 2}}}
 		}, []string{"LIMIT x 0 0 0 0 0 - fair y", "2 at once, fair"}, ""},
-		"catchup":   {func(s *api.Status) { s.Peer.Session = "catchup" }, []string{"b catching up 1 ", "b catching up 12s", "lagging"}, "b in sync"},
+		"catchup":   {func(s *api.Status) { s.Peer.Session = "catchup" }, []string{"a ready 2 ", "b catching up 1 ", "b catching up 12s", "lagging"}, "b in sync"},
 		"long gone": {func(s *api.Status) { s.Peer.Session, s.Peer.LagSeconds = "down", 20 }, []string{"b down", "over 20s"}, ""},
-		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 refilling"}, "0 up to date"},
-		"current":   {func(s *api.Status) { s.State = api.NodeCurrent }, []string{"a current 2 "}, "leases no jobs"},
+		"refilling": {func(s *api.Status) { s.Peer.Refilling, s.Peer.Behind = true, 7 }, []string{"7 jobs refilling"}, "jobs up to date"},
+		"current":   {func(s *api.Status) { s.State = api.NodeCurrent }, []string{"a in sync 2 "}, "leases no jobs"},
 		"behind": {func(s *api.Status) {
 			s.State, s.Peer.Stale = api.NodeBehind, "it is catching up"
 			s.Peer.Complete, s.Peer.Behind = false, 7
-		}, []string{"a behind 2 ", "until it has caught up with node b.", "It is catching up.", "up to 7 rows left"}, "a current"},
+		}, []string{"a behind 2 ", "until it has caught up with node b.", "It is catching up.", "up to 7 rows left"}, "a in sync"},
 		"behind and full": {func(s *api.Status) {
 			s.State, s.Peer.Stale, s.Writable = api.NodeBehind, "its disk is full", false
 			s.Peer.Behind, s.Peer.BehindSeconds = 7, 5
 		}, []string{"a read only, behind 2 ", "Its disk is full."}, "still copying"},
 		"behind an unknown peer": {func(s *api.Status) {
 			s.State, s.Peer = api.NodeBehind, api.PeerStatus{Session: "down", Stale: "it has just started"}
-		}, []string{"a behind 3 ", "until it has caught up with the peer."}, "a current"},
+		}, []string{"a behind 3 ", "until it has caught up with the peer."}, "a in sync"},
 		"cut off":                {func(s *api.Status) { s.State, s.Peer.Session = api.NodeAlone, "down" }, []string{"a alone 2 "}, "leases no jobs"},
 		"comparison failed":      {func(s *api.Status) { s.Peer.Compare.Error = "b stopped" }, []string{"failed: b stopped"}, ""},
-		"a worker at both nodes": {func(s *api.Status) { s.Workers, s.State = 2, api.NodeCurrent }, []string{"a current 2", "see also the status of node b"}, "3 cores"},
+		"a worker at both nodes": {func(s *api.Status) { s.Workers, s.State = 2, api.NodeCurrent }, []string{"a in sync 2", "see also the status of node b"}, "3 cores"},
 		"alone":                  {func(s *api.Status) { s.Peer, s.Workers = api.PeerStatus{Session: api.SessionNone}, 2 }, []string{"30 5 9 0 0 2 cores"}, "PEER"},
 	} {
 		t.Run(name, func(t *testing.T) {
