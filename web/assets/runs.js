@@ -42,7 +42,14 @@ function Run({ r, kinds, isHeader }) {
     <${Track} of=${all} parts=${[["done", 0, t.completed], ["running", t.completed + t.failed, t.leased], ["failed", t.completed, t.failed]].filter((p) => p[2])} /></li>`;
 }
 
-const rows = (runs, props) => html`<ul class="rows runs live">${runs?.map((r) => html`<${Run} key=${r.owner + "/" + r.run} r=${r} ...${props} />`)}</ul>`;
+/** Gives an open run that has all jobs of its kind the headline's counts and estimate. */
+function withSnapshot(r) {
+  const k = state.status?.kinds?.find(({ kind }) => kind === r.kinds[0]);
+  const isWholeKind = k && r.kinds.length === 1 && total(k) === total(r.totals);
+  return isWholeKind && !r.active && !r.finished_at ? { ...r, totals: k, left_seconds: k.left_seconds } : r;
+}
+
+const rows = (runs, props) => html`<ul class="rows runs live">${runs?.map((r) => html`<${Run} key=${r.owner + "/" + r.run} r=${withSnapshot(r)} ...${props} />`)}</ul>`;
 
 export function Runs({ kinds }) {
   const [owner, setOwner] = useState("");
