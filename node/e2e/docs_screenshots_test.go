@@ -129,6 +129,7 @@ func TestScreenshots_fleet(t *testing.T) {
 	b.until(20*time.Second, "#decisions", "drain "+is[1].ID)
 	f.state(time.Minute, "the drained worker is replaced", func(now []api.Instance) bool { return len(now) == 4 && len(working(now)) == 4 })
 	harness.Pause(5 * time.Second) // the new worker reports its rate
+	b.until(time.Minute, "#workers", "4 cores")
 	shoot("fleet-light")
 }
 
