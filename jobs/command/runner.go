@@ -20,6 +20,9 @@ const Argument = "supervise-programs"
 // DefaultGrace is how long a program may take to end after SIGTERM.
 const DefaultGrace = 5 * time.Second
 
+// NoGrace is a [Command.Grace] that sends no SIGTERM, so the program cannot react to the end of its children.
+const NoGrace time.Duration = -1
+
 // DefaultChildWait is how long children may hold stdout or stderr after a program has exited.
 const DefaultChildWait = 10 * time.Second
 

@@ -54,10 +54,13 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	p.Args[0], p.Env, p.Stdout = "workmanager", []string{"GOMAXPROCS=2"}, &reply
 	p.ExtraFiles, p.SysProcAttr = []*os.File{c.Stdin, stdout, stderr}, namespaces()
 	var measured Usage // needs no lock: p.Cancel, which sets it, returns before p.Wait does
-	p.WaitDelay = c.Grace
+	p.WaitDelay = max(c.Grace, 0)
 	p.Cancel = func() error {
 		if isLimitExceeded(ctx) {
 			measured = newProcessTree(listProcesses()).measureDescendants(p.Process.Pid)
+		}
+		if c.Grace == NoGrace {
+			return p.Process.Kill()
 		}
 		return p.Process.Signal(syscall.SIGTERM)
 	}

@@ -91,6 +91,24 @@ func TestSandbox_cancelSendsTermThenKill(t *testing.T) {
 	}
 }
 
+func TestCapture_noGraceSendsNoTerm(t *testing.T) {
+	for name, command := range map[string]func(testing.TB, string) Command{"plain": script, "sandboxed": sandboxed} {
+		t.Run(name, func(t *testing.T) {
+			var r Runner
+			defer r.Close()
+			c := command(t, "sleep 600 & echo >&2; wait; echo survived")
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			c.Grace = NoGrace
+			c.CopyStderr = writerFunc(func([]byte) { stop() })
+			got, err := r.Capture(ctx, c, testLimits)
+			if err != nil || got.Exit.Signal != syscall.SIGKILL || len(got.Output.Bytes) > 0 {
+				t.Errorf("got %+v, %v; want SIGKILL and no output", got, err)
+			}
+		})
+	}
+}
+
 func TestSandbox_waitsForChildrenAndListsChanges(t *testing.T) {
 	c := sandboxed(t, `(while kill -0 $$; do :; done 2>/dev/null; echo late; echo ALONG >sent; mkdir new) &`)
 	c.ListChanges = true

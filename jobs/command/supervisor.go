@@ -286,8 +286,10 @@ func (s *supervisor) stop(o controlMessage) {
 		return
 	}
 	p.isStopped = true
-	sendSignal(-p.pid, syscall.SIGTERM)
-	sendSignal(-p.pid, syscall.SIGCONT)
+	if o.Grace != NoGrace {
+		sendSignal(-p.pid, syscall.SIGTERM)
+		sendSignal(-p.pid, syscall.SIGCONT)
+	}
 	time.AfterFunc(o.Grace, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()

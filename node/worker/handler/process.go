@@ -132,7 +132,7 @@ func (p *process) execute(ctx context.Context, c command.Command) error {
 	c.CopyStdout, c.CopyStderr = p.output.write, p.output.write
 	c.IsStreamed = true
 	c.ExtraEnv = []string{socketVariable}
-	c.Grace = time.Millisecond // the process has already had its grace period, after a cancel frame or end of file
+	c.Grace = command.NoGrace // the process has already had its grace period, after a cancel frame or end of file
 	result, err := p.executor.Execute(ctx, exec.Spec{Command: c})
 	result.Close()
 	if err == nil {
