@@ -75,10 +75,12 @@ func TestScreenshots_service(t *testing.T) {
 	dir := shotsDir(t)
 	harness.Need(t, false, "python3")
 	p := newPair(t, "--workers", "0")
-	harness.Launch(t, "shop", "env", "PYTHONPATH=../../web/clients", "python3", "-B", "testdata/shop.py", p.a.URL(""))
+	shop := harness.Launch(t, "shop", "env", "PYTHONPATH=../../web/clients", "python3", "-B", "testdata/shop.py", p.a.URL(""))
 	harness.Pause(time.Duration(harness.EnvInt(t, "WORKMANAGER_E2E_SHOTS_AFTER", 3600)) * time.Second)
 	b := browse(t, p.a.URL("/"))
 	b.shootPage(dir, "#/", ".plot", "busy-light", "busy-dark", "busy-phone")
+	shop.Signal(syscall.SIGSTOP) // the cards of a kind are read at different moments
+	defer shop.Signal(syscall.SIGCONT)
 	b.shootPage(dir, "#/kind/mail", "#duration-chart", "kind-light")
 }
 
