@@ -3,11 +3,16 @@ package run
 import (
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
+	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
+	"workmanager/node/run/output"
+	"workmanager/node/run/template"
 )
 
 // The files before each named separator must stay those that earlier releases recorded.
@@ -63,6 +68,31 @@ func TestChangesFrom_releaseWithOtherWords(t *testing.T) {
 	for want, was := range map[string]map[string]string{"edited,removed": released, "edited,new,removed": current} {
 		if got := strings.Join(s.changesFrom(was), ","); got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestNamesTarget_ignoresSpelling(t *testing.T) {
+	root, err := filepath.EvalSymlinks(t.TempDir())
+	jobstest.Check(t, err)
+	jobstest.Check(t, os.Mkdir(root+"/work", 0o700))
+	jobstest.Check(t, os.Symlink("work", root+"/link"))
+	t.Chdir(root + "/link")
+	files := [][]string{
+		{"a.res", "./a.res", root + "/work/a.res", root + "/link/a.res"},
+		{"o/a.res", root + "/work/o/a.res", root + "/link/o/a.res"},
+		{"../o/a.res", root + "/o/a.res"},
+	}
+	for _, spellings := range files {
+		for _, out := range spellings {
+			target, err := output.NewTargets(out, template.Syntax{}, root+"/work", nil).Assign(input.Record{Fields: []string{"a"}})
+			jobstest.Check(t, err)
+			for _, name := range slices.Concat(files...) {
+				j := &JobSpec{Target: target, Words: []string{"step", "--to=" + name}}
+				if got, want := j.namesTarget(), slices.Contains(spellings, name); got != want {
+					t.Errorf("--out %s, %q: got %t, want %t", out, j.Words, got, want)
+				}
+			}
 		}
 	}
 }

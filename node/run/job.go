@@ -137,11 +137,13 @@ func (j *JobSpec) OutputName() string {
 	return j.Target.Name
 }
 
-// namesTarget reports whether the command contains the name of the job's target, and so probably
+// namesTarget reports whether the command contains a name of the job's target, and so probably
 // writes the file itself.
 func (j *JobSpec) namesTarget() bool {
-	name := strings.TrimPrefix(j.Target.Name, "./")
-	return len(j.Words) > 0 && slices.ContainsFunc(j.Words[1:], func(word string) bool { return containsPath(word, name) })
+	isInArgs := func(name string) bool {
+		return slices.ContainsFunc(j.Words[1:], func(word string) bool { return containsPath(word, name) })
+	}
+	return len(j.Words) > 0 && slices.ContainsFunc(j.Target.Spellings(), isInArgs)
 }
 
 // containsPath reports whether path is a whole word, or the value of an option, within text.

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"workmanager/jobs"
@@ -31,6 +32,21 @@ type Target struct {
 	dir        *os.Root // the directory of the target while a temporary file is open
 	base, temp string   // names in dir
 	file       *os.File // the temporary file
+}
+
+// Spellings returns the usual ways to name the file: as the pattern does, by its absolute path, and from the current directory.
+func (t *Target) Spellings() []string {
+	dir, base := filepath.Split(t.Name)
+	path := filepath.Join(Resolve(t.workDir, dir+"."), base)
+	names := []string{strings.TrimPrefix(t.Name, "./"), path}
+	rel, err := filepath.Rel(t.workDir, path)
+	if err != nil {
+		return names
+	}
+	if logical, err := os.Getwd(); err == nil { // as in "$PWD/NAME", which may have symbolic links
+		names = append(names, logical+"/"+rel)
+	}
+	return append(names, rel)
 }
 
 // Create returns the empty temporary file, creating the directory if needed. The caller writes the
