@@ -16,9 +16,10 @@ const (
 
 // A storedDoubt is what makes the results of a successful attempt doubtful.
 type storedDoubt struct {
-	isReplaced bool             // an input changed while the job ran
-	isOther    bool             // the job did not write a result, or left files on a host
-	times      map[string]int64 // by absolute path: the results in doubt; empty if stdout is the only one
+	isReplaced   bool             // an input changed while the job ran
+	isOther      bool             // the job did not write a result, or isIncomplete is set
+	isIncomplete bool             // the job left files on a host, or its children were killed
+	times        map[string]int64 // by absolute path: the results in doubt; empty if stdout is the only one
 }
 
 // A doubtTally has what the jobs of a run contribute to its warnings about replaced inputs.

@@ -83,6 +83,7 @@ type oracleAttempt struct {
 
 	before, after map[string]oracleFile // the inputs
 	inherited     map[string]oracleFile // named files that an earlier attempt wrote; they may or may not count
+	restoredWith  map[string]oracleFile // by absolute path: the inputs when the --out file was last restored
 	outBefore     oracleFile            // the --out file before the first of consecutive failures
 
 	doubt storedDoubt
@@ -518,7 +519,15 @@ func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 	case p.isStopped:
 		p.lateRestores[name] = a
 	default:
-		m.place(name, a)
+		m.restore(name, a)
+	}
+}
+
+// restore places a reused output. Its record gets the present inputs, which under --key may have other times (rule 10).
+func (m *oracleModel) restore(name string, a *oracleAttempt) {
+	m.place(name, a)
+	for path := range a.after {
+		a.restoredWith[m.loop.abs(path)] = m.input(path)
 	}
 }
 
@@ -526,7 +535,7 @@ func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 func (m *oracleModel) place(name string, a *oracleAttempt) {
 	out := m.path("out", name)
 	m.loop.write(out, a.stdout)
-	if a.doubt.isReplaced || a.hasLeftFiles && !a.hasFailed {
+	if a.doubt.isReplaced || a.doubt.isIncomplete {
 		m.doubtResults(a, out)
 	}
 	m.noteWrite(name, out, oracleWrite{attempt: a, isStdout: true})
@@ -540,7 +549,7 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 	})
 	last := m.lastAttempt(name)
 	a := &oracleAttempt{
-		start: m.loop.clock, job: m.jobID(name), knownTo: map[string]bool{m.jobID(name): true},
+		start: m.loop.clock, job: m.jobID(name), knownTo: map[string]bool{m.jobID(name): true}, restoredWith: map[string]oracleFile{},
 		variables: m.variables, option: m.option, cell: m.cell(name), script: m.commandFiles(), lr: m.loop.lr,
 		before: m.inputs(name), outBefore: m.loop.file(m.path("out", name)), hasFailed: true, grew: last.grew,
 	}
@@ -588,6 +597,9 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 	a.hasFailed = false
 	if a.hasLeftFiles { // rule 9
 		p.warn(warnLeftOnHost, true)
+	}
+	if a.hasLeftFiles || m.is("child", "daemon") { // rule 13
+		a.doubt.isIncomplete = true
 		a.doubt.isOther = true
 		m.doubtResults(a, m.declaredResults(name)...)
 	}

@@ -96,6 +96,22 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 			traits: map[string]string{"call": "shell", "script": "comment", "second": "glob", "result": "file", "return": "yes", "place": "absolute"},
 			events: []oracleEvent{update, {kind: "edit second"}, update},
 		},
+		"an edited result is a word of the command, and matches a wildcard": {
+			traits: map[string]string{"glob": "yes", "result": "named", "return": "yes"},
+			events: []oracleEvent{run, {kind: "edit result"}, update},
+		},
+		"the command and --out spell a skipped result differently": {
+			traits: map[string]string{"out": "result", "place": "absolute", "prints": "no", "result": "named", "skips": "yes"},
+			events: []oracleEvent{run, {kind: "option"}, run},
+		},
+		"a key restores the output of a reverted input, which is then up to date": {
+			traits: map[string]string{"key": "yes", "out": "stdout"},
+			events: []oracleEvent{run, {kind: "edit input"}, run, {kind: "revert input"}, run, run, {kind: "spell"}, update},
+		},
+		"the output of a job with a killed child is reused": {
+			traits: map[string]string{"child": "daemon", "key": "yes"},
+			events: []oracleEvent{run, run},
+		},
 	} {
 		s.jobs = 1
 		if f, _ := playScenario(t, s, nil); f != nil {
@@ -285,7 +301,7 @@ func playRun(m *oracleModel, truth *oracleTruth, actual *oracleTree, e oracleEve
 	}
 	for name, a := range want.lateRestores {
 		if f := actual.file(m.path("out", name)); f.exists() && f.content == a.stdout {
-			m.place(name, a)
+			m.restore(name, a)
 		}
 	}
 	ran := strings.FieldsFunc(actual.file("../ctl/ran").content, func(r rune) bool { return r == '\n' })

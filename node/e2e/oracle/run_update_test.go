@@ -153,8 +153,8 @@ func (m *oracleModel) isUpToDate(name string) bool {
 			return false
 		case a != nil && (a.hasFailed || a.hasMissedInput || !m.hasSameInputs(name, a)):
 			return false
-		case a == nil && m.is("glob", "yes") && m.is("result", "named") && path == m.declaredResult(name):
-			return false // a wildcard may have matched an input that the command names
+		case a == nil && m.mayBeInput(name, path):
+			return false
 		case a == nil:
 			isUpToDate = isUpToDate && m.isNewerThanInputs(name, result)
 		}
@@ -168,6 +168,19 @@ func (m *oracleModel) isUpToDate(name string) bool {
 	return isUpToDate && !hasFailed
 }
 
+// mayBeInput reports whether the command names a file that only a wildcard declares as a result, and no record shows that the
+// job writes it (rule 1).
+func (m *oracleModel) mayBeInput(name, path string) bool {
+	if !m.is("glob", "yes") || !m.is("result", "named") || path != m.declaredResult(name) {
+		return false
+	}
+	writer := m.records[m.loop.abs(path)].attempt
+	if writer == nil || writer.cell != m.cell(name) {
+		return true
+	}
+	return writer.option != m.option && writer != m.tries[m.loop.abs(name)].attempt
+}
+
 func (m *oracleModel) isNewerThanInputs(name string, result oracleFile) bool {
 	for path, input := range m.inputs(name) {
 		if input.time > result.time {
@@ -178,12 +191,15 @@ func (m *oracleModel) isNewerThanInputs(name string, result oracleFile) bool {
 	return true
 }
 
-// hasSameInputs reports whether a job has the cell, the inputs and their times as after an attempt.
+// hasSameInputs reports whether a job has the cell, the inputs and their times as after an attempt, or as when its output was restored.
 func (m *oracleModel) hasSameInputs(name string, a *oracleAttempt) bool {
 	if a.cell != m.cell(name) {
 		return false
 	}
 	for path, was := range a.after {
+		if restored, ok := a.restoredWith[m.loop.abs(path)]; ok {
+			was = restored
+		}
 		if was.time != m.input(path).time {
 			return false
 		}
