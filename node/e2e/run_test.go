@@ -249,7 +249,7 @@ func TestRun_jobAndStatusFindPrivateNode(t *testing.T) {
 		`ip link set lo up; "$0" run "some words" -- wc -w; "$0" job ls -o table; "$0" status -o table; "$0" job output --node @own "$("$0" job ls -o id)"`, harness.Binary)
 	cmd.Dir, cmd.Env = dir, append(harness.Environment(), "XDG_STATE_HOME="+t.TempDir())
 	out, err := cmd.CombinedOutput()
-	for _, want := range []string{"\n3\n", "some words  wc    completed", "wc         0       0        0          1       0"} {
+	for _, want := range []string{"\n3\n", "some words  wc    completed", "wc                 0        0        0          1       0"} {
 		if err != nil || !strings.Contains("\n"+string(out), want) {
 			t.Fatalf("%v: no %q in\n%s", err, want, out)
 		}
