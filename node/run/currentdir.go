@@ -32,6 +32,19 @@ func (d Dir) Relative(name string) string {
 	return filepath.Clean(name)
 }
 
+// spellLike makes a name from Relative comparable with another name or pattern. Outside the current directory, either may be
+// absolute.
+func (d Dir) spellLike(name, other string) string {
+	if filepath.IsLocal(name) || filepath.IsLocal(other) || filepath.IsAbs(name) == filepath.IsAbs(other) {
+		return name
+	}
+	name = d.Absolute(name)
+	if rel, err := filepath.Rel(d.Path, name); err == nil && !filepath.IsAbs(other) {
+		return rel
+	}
+	return name
+}
+
 func (d Dir) Absolute(name string) string {
 	if filepath.IsAbs(name) {
 		return filepath.Clean(name)

@@ -193,12 +193,15 @@ func (d Dir) TouchesResult(j *JobSpec, name string) bool {
 		return false
 	}
 	name = d.Relative(name)
-	if j.Target != nil && output.IsInside(name, d.Relative(j.Target.Name)) {
-		return true
+	if j.Target != nil {
+		target := d.Relative(j.Target.Name)
+		if d.spellLike(name, target) == target || output.IsInside(name, target) {
+			return true
+		}
 	}
 	return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool {
 		prefix, _ := fileglob.LiteralPrefix(p.Glob)
-		return p.Matches(name) || output.IsInside(name, filepath.Dir(prefix))
+		return p.Matches(d.spellLike(name, p.Glob)) || output.IsInside(name, filepath.Dir(prefix))
 	})
 }
 

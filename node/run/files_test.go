@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/node/run/fileglob"
 	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
@@ -72,25 +73,28 @@ func TestChangesFrom_releaseWithOtherWords(t *testing.T) {
 	}
 }
 
-func TestNamesTarget_ignoresSpelling(t *testing.T) {
+func TestResult_isRecognisedInAnySpelling(t *testing.T) {
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	jobstest.Check(t, err)
 	jobstest.Check(t, os.Mkdir(root+"/work", 0o700))
 	jobstest.Check(t, os.Symlink("work", root+"/link"))
 	t.Chdir(root + "/link")
+	dir := Dir{root + "/work"}
 	files := [][]string{
 		{"a.res", "./a.res", root + "/work/a.res", root + "/link/a.res"},
 		{"o/a.res", root + "/work/o/a.res", root + "/link/o/a.res"},
-		{"../o/a.res", root + "/o/a.res"},
+		{"../o/a.res", "../o/./a.res", root + "/o/a.res", root + "/o/./a.res"},
 	}
 	for _, spellings := range files {
 		for _, out := range spellings {
-			target, err := output.NewTargets(out, template.Syntax{}, root+"/work", nil).Assign(input.Record{Fields: []string{"a"}})
+			target, err := output.NewTargets(out, template.Syntax{}, dir.Path, nil).Assign(input.Record{Fields: []string{"a"}})
 			jobstest.Check(t, err)
+			returning := &JobSpec{Returns: []fileglob.Pattern{{Glob: dir.Relative(out)}}}
 			for _, name := range slices.Concat(files...) {
 				j := &JobSpec{Target: target, Words: []string{"step", "--to=" + name}}
-				if got, want := j.namesTarget(), slices.Contains(spellings, name); got != want {
-					t.Errorf("--out %s, %q: got %t, want %t", out, j.Words, got, want)
+				got := []bool{j.namesTarget(), dir.TouchesResult(j, name), dir.TouchesResult(returning, name)}
+				if want := slices.Contains(spellings, name); slices.Contains(got, !want) {
+					t.Errorf("result %s, word %s: got %t, want all %t", out, name, got, want)
 				}
 			}
 		}

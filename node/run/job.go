@@ -140,8 +140,9 @@ func (j *JobSpec) OutputName() string {
 // namesTarget reports whether the command contains a name of the job's target, and so probably
 // writes the file itself.
 func (j *JobSpec) namesTarget() bool {
+	dropDots := func(text string) string { return strings.ReplaceAll(text, "/./", "/") } // out/{} has one for the input ./a
 	isInArgs := func(name string) bool {
-		return slices.ContainsFunc(j.Words[1:], func(word string) bool { return containsPath(word, name) })
+		return slices.ContainsFunc(j.Words[1:], func(word string) bool { return containsPath(dropDots(word), dropDots(name)) })
 	}
 	return len(j.Words) > 0 && slices.ContainsFunc(j.Target.Spellings(), isInArgs)
 }

@@ -89,10 +89,11 @@ func (b *resultTracker) findMatchedInputs(j *JobSpec) (files []journal.File) {
 	}
 	for _, f := range append(b.front.namedFiles(j), NamedFile{Name: j.Name, MayBeDir: true}) {
 		name := b.dir.Relative(f.Name)
-		isMatch := slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Matches(name) })
-		if !isMatch || f.IsRedirection || rules.NamesExactly(b.describeJob(j), b.dir.resultName(name)) {
+		i := slices.IndexFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Matches(b.dir.spellLike(name, p.Glob)) })
+		if i < 0 || f.IsRedirection || rules.NamesExactly(b.describeJob(j), b.dir.resultName(name)) {
 			continue
 		}
+		name = b.dir.spellLike(name, j.Returns[i].Glob)
 		names := []string{name}
 		if f.MayBeDir && journal.Stat(name).IsDir {
 			names = new(fileglob.Finder).Find(".", fileglob.Pattern{Glob: fileglob.Escape(name)})
