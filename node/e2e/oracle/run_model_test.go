@@ -392,11 +392,11 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 			if updates {
 				m.repeatRecordedDoubts(p, name)
 			}
-			if updates && a == nil && m.isUpToDate(name) {
+			if updates && m.isUpToDate(name) {
 				m.acceptByAge(p, name)
 			}
 			p.hasLostResult = p.hasLostResult || a != nil && !a.grew
-		case updates && a == nil && m.isUpToDate(name):
+		case updates && m.isUpToDate(name): // also if another attempt has replaced the result of a
 			p.stdout += m.report(name, "")
 			m.warnOfChangedCommand(p, name)
 			m.repeatRecordedDoubts(p, name)
@@ -675,6 +675,9 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 		return true
 	}
 	old, last := m.loop.file(out), m.writer(name, out)
+	if last.attempt == nil && m.updates {
+		last = m.recordedSuccess(name, out)
+	}
 	isSilent := a.stdout == ""
 	isProgramFile := last.attempt == a || last.attempt != nil && !last.isStdout && !last.attempt.hasFailed
 	keepsFile := false
@@ -719,12 +722,12 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 	return true
 }
 
-// isOutdated reports whether a result is as an attempt has left it that had other inputs.
+// isOutdated reports whether a result is as an attempt has left it that had other inputs than the present one began with.
 func (m *oracleModel) isOutdated(name, path string, a *oracleAttempt) bool {
 	if m.loop.file(path).exists() && m.bindingAttempt(path) == nil { // the user has edited it
 		return false
 	}
-	return a.hasMissedInput || !m.hasSameInputs(name, a)
+	return a.hasMissedInput || !m.hasSameInputs(name, a, m.lastAttempt(name).before)
 }
 
 // claim records a file as the program's result of an attempt.

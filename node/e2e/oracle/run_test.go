@@ -112,6 +112,30 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 			traits: map[string]string{"child": "daemon", "key": "yes"},
 			events: []oracleEvent{run, run},
 		},
+		"a result with two spellings is not an input": {
+			traits: map[string]string{"place": "absolute", "result": "named", "return": "yes", "skips": "yes"},
+			events: []oracleEvent{run, run, {kind: "edit result"}, update},
+		},
+		"an absolute wildcard matches only a file that the command names": {
+			traits: map[string]string{"glob": "yes", "place": "absolute", "result": "named", "return": "yes"},
+			events: []oracleEvent{{kind: "edit result"}, update, update},
+		},
+		"a wildcard matches only a named file that another command wrote": {
+			traits: map[string]string{"glob": "yes", "result": "named", "return": "yes", "skips": "yes"},
+			events: []oracleEvent{run, {kind: "option"}, run, update},
+		},
+		"another attempt replaces a key's result with one that is up to date": {
+			traits: map[string]string{"key": "yes", "result": "file", "return": "yes"},
+			events: []oracleEvent{run, {kind: "spell"}, run, {kind: "spell"}, update},
+		},
+		"a program skips the target that it wrote in another run": {
+			traits: map[string]string{"out": "result", "prints": "no", "result": "named", "skips": "yes"},
+			events: []oracleEvent{run, {kind: "run", fault: "fail"}, {kind: "key"}, update},
+		},
+		"an input is replaced while its program skips": {
+			traits: map[string]string{"result": "file", "return": "yes", "skips": "yes"},
+			events: []oracleEvent{run, {kind: "run", fault: "replace"}, update},
+		},
 	} {
 		s.jobs = 1
 		if f, _ := playScenario(t, s, nil); f != nil {

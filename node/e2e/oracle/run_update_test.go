@@ -4,6 +4,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 
 	"workmanager/jobs/jobstest"
 )
@@ -115,7 +116,7 @@ func (m *oracleModel) warnOfAcceptedChange(p *prediction, name, path string) {
 	if accepted.time > record.time {
 		former = accepted.attempt
 	}
-	if !former.hasFailed && (former.hasMissedInput || !m.hasSameInputs(name, former)) {
+	if !former.hasFailed && (former.hasMissedInput || !m.hasSameInputs(name, former, m.inputs(name))) {
 		p.warn(warnAccepted, true)
 	}
 }
@@ -124,6 +125,15 @@ func (m *oracleModel) warnOfAcceptedChange(p *prediction, name, path string) {
 func (m *oracleModel) isRecordedStdout(path string) bool {
 	r := m.records[m.loop.abs(path)]
 	return r.isStdout && r.attempt == m.bindingAttempt(path)
+}
+
+// recordedSuccess returns the write of a result that is as a success of the job has left it, in any run.
+func (m *oracleModel) recordedSuccess(name, path string) oracleWrite {
+	a := m.bindingAttempt(path)
+	if a == nil || a.hasFailed || !strings.HasSuffix(a.job, " "+m.prefix+name+m.cell(name)) {
+		return oracleWrite{}
+	}
+	return m.records[m.loop.abs(path)].oracleWrite
 }
 
 // consultRecords tells a new attempt what the records of all commands show about its results.
@@ -151,9 +161,9 @@ func (m *oracleModel) isUpToDate(name string) bool {
 		switch {
 		case !result.exists():
 			return false
-		case a != nil && (a.hasFailed || a.hasMissedInput || !m.hasSameInputs(name, a)):
+		case a != nil && (a.hasFailed || a.hasMissedInput || !m.hasSameInputs(name, a, m.inputs(name))):
 			return false
-		case a == nil && m.mayBeInput(name, path):
+		case m.mayBeInput(name, path):
 			return false
 		case a == nil:
 			isUpToDate = isUpToDate && m.isNewerThanInputs(name, result)
@@ -192,7 +202,7 @@ func (m *oracleModel) isNewerThanInputs(name string, result oracleFile) bool {
 }
 
 // hasSameInputs reports whether a job has the cell, the inputs and their times as after an attempt, or as when its output was restored.
-func (m *oracleModel) hasSameInputs(name string, a *oracleAttempt) bool {
+func (m *oracleModel) hasSameInputs(name string, a *oracleAttempt, inputs map[string]oracleFile) bool {
 	if a.cell != m.cell(name) {
 		return false
 	}
@@ -200,7 +210,7 @@ func (m *oracleModel) hasSameInputs(name string, a *oracleAttempt) bool {
 		if restored, ok := a.restoredWith[m.loop.abs(path)]; ok {
 			was = restored
 		}
-		if was.time != m.input(path).time {
+		if was.time != inputs[path].time {
 			return false
 		}
 	}
