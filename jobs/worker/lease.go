@@ -81,6 +81,8 @@ func (w *worker) pause(ctx context.Context, d time.Duration) {
 // if it is free now or will be within that time. A lane with a longer chain is not, so a worker full of long
 // chains takes no leases that other workers could have.
 func (w *worker) capacity(now time.Time, isFirst bool) (c jobs.Capacity, room, idle bool) {
+	w.mu.Lock() // first, or a lease that moves from w.ready to a core could be counted in neither
+	defer w.mu.Unlock()
 	var lanes, chains int
 	var wanted, have float64 // iterations that the available lanes can compute in prefetchTime, and those already leased
 	for _, core := range w.cores {
@@ -97,8 +99,6 @@ func (w *worker) capacity(now time.Time, isFirst bool) (c jobs.Capacity, room, i
 		core.mu.Unlock()
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	have += w.work.Float()
 	wait := leaseWait
 	if left, ends := w.idleLeft(now.Sub(w.idleFrom)); ends && len(w.all) == 0 {
