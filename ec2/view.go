@@ -137,6 +137,11 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 	}
 	for _, w := range s.unlistedWorkers(now) {
 		m := s.unlistedMachine(now, w).withNewestReport(current)
+		isSame := func(other Worker) bool { return other.Instance == m.ID }
+		hasLeft := slices.ContainsFunc(s.localWorkers, isSame) && !slices.ContainsFunc(current, isSame)
+		if hasLeft && !m.drainAt.IsZero() {
+			continue
+		}
 		m.worker.Leases += running[m.ID]
 		f.Machines = append(f.Machines, FleetMachine{Instance: m.Instance, Worker: *m.worker, Phase: m.phase(now), Versions: s.unlistedVersions[m.ID]})
 	}

@@ -152,12 +152,17 @@ func (p *readmePair) awaitBusyScreens(n *harness.Node, open, completed int) {
 	if len(workers) != 2 {
 		p.t.Fatalf("the worker processes are %v, want 2", workers)
 	}
-	lanes := p.fleet(n).Instances[0].Lanes
+	lanes := map[string]int{} // each worker chooses its own kernel
+	for _, i := range p.fleet(n).Instances {
+		lanes[i.ID] = i.Lanes
+	}
+	running := 0
 	for _, name := range workers {
-		p.awaitScreen(n, "fleet ls", fmt.Sprintf(`%s +working +%d `, name, lanes))
+		running += lanes[name]
+		p.awaitScreen(n, "fleet ls", fmt.Sprintf(`%s +working +%d `, name, lanes[name]))
 	}
 	p.awaitScreen(n, "fleet explain --limit 1", `no change: the backlog.* needs [1-9]`)
-	p.awaitScreen(n, "status", fmt.Sprintf(`WORKERS\n *%d +%d +%d +0 +0 +2 cores`, open-2*lanes, 2*lanes, completed))
+	p.awaitScreen(n, "status", fmt.Sprintf(`WORKERS\n *%d +%d +%d +0 +0 +2 cores`, open-running, running, completed))
 }
 
 // TestDocs_readmePair runs the README's example of a pair. Between its lines, it compares the screens of both nodes

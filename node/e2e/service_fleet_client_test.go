@@ -55,7 +55,7 @@ func TestFleet_pageOfAClient(t *testing.T) {
 	}
 	login(made.Tokens["client"])
 	b.click("Hash job")
-	b.until(30*time.Second, "#submit", "of computing: one chain") // by what workers of the node have measured
+	b.until(30*time.Second, "#submit", "of computing on one lane") // by what workers of the node have measured
 	b.click("Machines")
 	b.until(20*time.Second, "#fleet", "1 running, of at most 2")
 	b.until(20*time.Second, "#workers", "connected here")

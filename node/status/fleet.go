@@ -69,6 +69,15 @@ func isAwaitingScheduler(s *api.Status) bool {
 	return isAwaitingLeader || d.LastAt.Before(*s.OldestQueuedAt)
 }
 
+// isFailingOver reports whether the peer has just gone down while the fleet was working.
+func isFailingOver(s *api.Status, downFor time.Duration) bool {
+	const reconnectTime = 15 * time.Second
+	if s.Peer.Session != "down" || s.Peer.Node == "" || downFor > reconnectTime {
+		return false
+	}
+	return slices.ContainsFunc(s.Fleet.Instances, func(i api.Instance) bool { return i.State == "working" || i.State == "idle" })
+}
+
 // noWorkerReason explains why no worker is connected and suggests a fix.
 func noWorkerReason(s *api.Status) string {
 	f := &s.Fleet

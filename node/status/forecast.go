@@ -79,6 +79,11 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	case open == 0:
 		f.State, f.Text, f.Reason = api.ForecastIdle, nothingQueued, idleReason(s, o.hasPrograms || o.hasProgramWorkers)
 		return f
+	case s.Workers == 0 && isFailingOver(s, o.unreachableFor):
+		f.State = api.ForecastStarting
+		f.Text = queued + ", waiting for the workers to reconnect"
+		f.Reason = "They were connected to node " + s.Peer.Node + ", which is down."
+		return f
 	case s.Workers == 0 && isAwaitingScheduler(s):
 		f.State, f.Text, f.Reason = api.ForecastStarting, queued+", waiting for the scheduler", "No worker is connected yet."
 		return f

@@ -53,6 +53,11 @@ func TestForecast(t *testing.T) {
 			"3 local workers still running", 0},
 		"no worker": {work(func(s *api.Status) { s.Workers = 0 }), forecastInput{}, "stalled", "12,470 jobs queued, and no worker is connected",
 			"The oldest has waited 4 min 0 s. Start a worker with 'workmanager worker --node URL'", 0},
+		"the workers' node has just died": {work(func(s *api.Status) {
+			fleet(api.FleetStatus{Instances: booting[2:]})(s)
+			s.Workers = 0
+			s.Peer = api.PeerStatus{Node: "b", Session: "down"}
+		}), forecastInput{}, "starting", "12,470 jobs queued, waiting for the workers to reconnect", "They were connected to node b", 0},
 		"no worker, fleet paused": {work(func(s *api.Status) { fleet(api.FleetStatus{Paused: "an operator paused it"})(s); s.Workers = 0 }), forecastInput{}, "stalled",
 			"12,470 jobs queued, and no worker is connected", "The oldest has waited 4 min 0 s. Launches are paused: an operator paused it.", 0},
 		"no worker, an operator paused": {work(func(s *api.Status) {

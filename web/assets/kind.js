@@ -112,7 +112,7 @@ function LimitForm({ url, limit }) {
       <input type="text" id="concurrency" inputmode="numeric" placeholder="no limit" autocomplete="off" value=${concurrency} onInput=${onInput(setConcurrency)} /></div>
     <div><label for="rate">Starts per period</label>
       <input type="text" id="rate" placeholder="no limit" autocomplete="off" aria-describedby="rate-hint" value=${rate} onInput=${onInput(setRate)} /></div>
-    <label for="fair"><input type="checkbox" id="fair" checked=${fair} onChange=${() => setFair(!fair)} /> Fair: labels take turns</label>
+    <label for="fair"><input type="checkbox" id="fair" checked=${fair} onChange=${() => setFair(!fair)} /> Fair: jobs with different labels take turns</label>
     <button type="submit" class="primary">Save</button>
   </form>
   <p class="hint" id="rate-hint">Write a rate as 100/1m or 5/s. Limits hold over all workers and both nodes.</p>
