@@ -37,6 +37,7 @@ export function useKinds(interval) {
     .filter((k) => measures.some((measure) => measure(k)));
   // The counts come from the same snapshot as the headline and the tiles, if it has them.
   const snapshot = new Map(state.status?.kinds?.map((k) => [k.kind, { totals: k, delayed: k.delayed }]));
+  if (state.status && state.you.role === "operator") snapshot.set("sha512", { totals: state.status }); // of all clients
   const kinds = [...list.kinds.map((k) => ({ ...k, ...snapshot.get(k.kind) })), ...selectKinds(omitted, limit)];
   return [{ ...list, kinds: kinds.sort(byAttention) }, error];
 }
@@ -118,7 +119,7 @@ export function KindList({ list, error, most }) {
 export function Offers({ kinds }) {
   const workers = [...new Set(kinds.flatMap((k) => k.workers))].sort();
   const unlisted = (state.status?.all_kinds?.program_workers ?? 0) - workers.length;
-  return (workers.length > 0 || unlisted > 0) && !isPrivate() && html`<${Card} id="offers" title="Program workers">${workers.length > 0 && html`<${Scroll} label="Table of workers and kinds" tall>
+  return (workers.length > 0 || unlisted > 0) && !isPrivate() && html`<${Card} id="offers" title="Program workers of the last minute">${workers.length > 0 && html`<${Scroll} label="Table of workers and kinds" tall>
     <table class="wrap"><caption class="hidden">Workers and their kinds</caption><thead><tr><th scope="col">Worker</th><th scope="col">Kinds</th></tr></thead>
       <tbody>${workers.map((w) => html`<tr><th scope="row"><code>${text(w)}</code></th><td>${abridgeList(kinds.filter((k) => k.workers.includes(w)).map((k) => k.kind), 6)}</td></tr>`)}</tbody></table><//>`}
     ${unlisted > 0 && html`<p class="hint">Not listed: ${plural(unlisted, "worker")} for kinds of which you have no jobs.</p>`}<//>`;
