@@ -428,6 +428,11 @@ func (w *mergeWriter) parkLocalRow(n int64, sum jobs.Value) (bool, error) {
 	if err := w.park(row{}, nil, full, jobs.ID{}, jobs.Content{}); err != nil {
 		return false, err
 	}
+	if r.rseq > 0 {
+		// Readers now pass the result without seeing it, but a backup may still have it. Use up an rseq, so that
+		// a restored node cannot place a cursor from the end of the feed, and restarts the reader.
+		w.rows.rseq++
+	}
 	if err := w.jobs.remove(r); err != nil {
 		return false, err
 	}

@@ -251,6 +251,7 @@ func (s *memStore) parkDamaged() {
 		d.feed.set(int64(r.lseq), nil)
 		if r.rseq > 0 {
 			d.results.set(int64(r.rseq), nil)
+			d.rseq++ // as in the real store; see parkLocalRow
 		}
 		s.updateCounts(&r.job, -1)
 		s.updateRefs(r, nil)
