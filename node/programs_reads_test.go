@@ -23,7 +23,7 @@ func TestHistory_startAndTimersDoNotReadEndedJobs(t *testing.T) {
 		t.Skip(err)
 	}
 	compare := func(what string, small, large int) {
-		const slack = 20 // for deeper trees
+		slack := tier.Repeats(20, 60) // for deeper trees
 		t.Logf("%s: %d pages, then %d", what, small, large)
 		if large > small+slack {
 			t.Errorf("%s: the reads grow with the history", what)
