@@ -337,6 +337,7 @@ func (m *groupModel) drain() {
 			peer := m.nodes[1-i]
 			n.feedFrom(peer, 10_000)(n.Store)
 			n.now = n.now.Add(time.Minute)
+			n.Leases.TakeOutage() // as a node does; a failed renewal postpones every expiry until then
 			jobstest.Check(n.t, n.Leases.ExpireLeases(ctx, n.LeaseTime()))
 			isRefused := func(j *ReadyJob) bool {
 				return !jobstest.Must(peer.TaskTable.ReadyAttempts(ctx, []jobs.ID{j.ID}))[jobs.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1}]
@@ -373,6 +374,7 @@ func TestGroups_model(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(tier.Repeats(1, 500)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
 			m := &groupModel{Rand: rand.New(rand.NewPCG(seed, 9)), t: t}
 			m.nodes[0], m.nodes[1] = newGroupPair(t)
 			for range 250 {
