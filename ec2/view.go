@@ -155,7 +155,8 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 func (m *machine) withNewestReport(reports []Worker) *machine {
 	updated := *m
 	for _, w := range reports {
-		if w.Instance == m.ID && (m.worker == nil || !w.SeenAt.Before(m.worker.SeenAt)) {
+		isOlder := m.worker != nil && w.SeenAt.Before(m.worker.SeenAt)
+		if w.Instance == m.ID && !isOlder {
 			updated.worker = &w
 		}
 	}

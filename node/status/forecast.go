@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -185,6 +186,9 @@ func idleReason(s *api.Status, hasPrograms bool) string {
 		noun = "local worker"
 	}
 	if n := len(s.Fleet.Instances); n > 0 {
+		if !slices.ContainsFunc(s.Fleet.Instances, func(i api.Instance) bool { return i.State != "draining" && i.State != "ending" }) {
+			return jobs.Plural(n, noun) + " told to stop."
+		}
 		return jobs.Plural(n, noun) + " still running; the scheduler terminates idle " + noun + "s."
 	}
 	if s.Workers == 0 && hasNoFleet(&s.Fleet) && !hasPrograms {

@@ -51,6 +51,8 @@ func TestForecast(t *testing.T) {
 			"3 instances still running; the scheduler terminates idle instances.", 0},
 		"idle, processes running": {&api.Status{Now: now, Fleet: api.FleetStatus{Kind: "process", Instances: booting}}, forecastInput{}, "idle", "Nothing queued",
 			"3 local workers still running", 0},
+		"idle, drained": {&api.Status{Now: now, Fleet: api.FleetStatus{Kind: "process", Instances: []api.Instance{{State: "draining"}}}}, forecastInput{}, "idle", "Nothing queued",
+			"1 local worker told to stop.", 0},
 		"no worker": {work(func(s *api.Status) { s.Workers = 0 }), forecastInput{}, "stalled", "12,470 jobs queued, and no worker is connected",
 			"The oldest has waited 4 min 0 s. Start a worker with 'workmanager worker --node URL'", 0},
 		"the workers' node has just died": {work(func(s *api.Status) {

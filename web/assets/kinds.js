@@ -101,6 +101,9 @@ function Kind({ k, isBrief }) {
 
 function NoKinds() {
   if (isPrivate()) return html`<p class="empty">None yet. A kind is the name of the program that a job runs.</p>`;
+  const s = state.status;
+  const hasJobs = [s, s?.all_kinds?.jobs].some((t) => t && t.queued + t.leased + t.completed > 0);
+  if (hasJobs && state.you.role === "operator") return null; // the list is older than the tiles
   return html`<div class="alone"><p><strong>No jobs yet.</strong> A kind names a type of job, and appears here with its first job. Read <a href="docs/applications">how an application uses kinds</a>, or submit one now:</p>
     <${Line} text=${`${curl()} --json '{"name":"Ann"}' ${quote(`${base}/v1/kinds/greet/jobs`)}`} what="the command that submits a job" /></div>`;
 }

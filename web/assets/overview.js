@@ -118,7 +118,8 @@ export function listProblems(s) {
   for (const kind of conflicts) list.push(kind + " was registered as two different programs. The later registration is used; add the correct program again.");
   if (s.alarms > conflicts.length) list.push(plural(s.alarms - conflicts.length, "alarm") + ": conflicting values for a job. See this node's log.");
   for (const q of s.audit.quarantined.slice(0, 3)) list.push("Worker " + q.worker + " is quarantined: " + q.reason + ".");
-  if (s.audit.disputed + s.audit.doubted > 0) list.push(plural(s.audit.disputed + s.audit.doubted, "value") + " to be recomputed.");
+  const suspect = s.audit.disputed + (s.audit.quarantined.length ? s.audit.doubted : 0); // otherwise these are routine samples
+  if (suspect > 0) list.push(plural(suspect, "suspect hash value") + " to be recomputed.");
   if (s.content?.lost_jobs > 0) list.push(plural(s.content.lost_jobs, "job") + " lost an input or output (" + s.content.last_loss + "). See this node's log.");
   if (s.peer.compare.alarms > 0) list.push(plural(s.peer.compare.alarms, "job") + " damaged, or still different between the nodes after a repair. See this node's log.");
   for (const { jobs, cause, program, advice } of s.stranded ?? []) {
@@ -176,7 +177,7 @@ function Tiles({ s, t, oldest, list }) {
 function Summary({ s }) {
   const [mark, level, word] = session(s.peer), f = s.fleet;
   return html`<${Card} id="machines" title="Machines" aside=${html`<a href="#/machines">All machines</a>`}><p class="live">
-    ${s.private ? "Runs use this machine and their ssh or Slurm hosts." : s.peer.session === "none" ? `Node ${s.node} has no peer.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : `Peer ${s.peer.node ?? ""}`.trim() + ":"} ${word}.</span>`} ${!s.private && `Seen in the last minute: ${describeWorkers(s)}.`}${f.kind !== "none" && ` The fleet runs ${count(f.running)} of at most ${plural(f.max, "worker")}.`}</p><//>`;
+    ${s.private ? "Runs use this machine and their ssh or Slurm hosts." : s.peer.session === "none" ? `Node ${s.node} has no peer.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : `Peer ${s.peer.node ?? ""}`.trim() + ":"} ${word}.</span>`} ${!s.private && `Seen in the last minute: ${describeWorkers(s)}.`}${f.kind !== "none" && ` The fleet may run ${plural(f.max, "worker")}.`}</p><//>`;
 }
 
 /** Reports whether the node serves an application: it has no hash jobs, and a kind that is used outside runs.

@@ -197,8 +197,12 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	for _, b := range s.Audit.Quarantined[:min(len(s.Audit.Quarantined), 5)] {
 		fmt.Fprintf(stdout, "QUARANTINED: worker %s, since %s: %s\n", b.Worker, b.At.Local().Format(time.DateTime), b.Reason)
 	}
-	if n := s.Audit.Disputed + s.Audit.Doubted; n > 0 {
-		fmt.Fprintf(stdout, "%s to be recomputed.\n", jobs.Plural(n, "value"))
+	suspect := s.Audit.Disputed
+	if len(s.Audit.Quarantined) > 0 { // otherwise these are routine samples
+		suspect += s.Audit.Doubted
+	}
+	if suspect > 0 {
+		fmt.Fprintf(stdout, "%s to be recomputed.\n", jobs.Plural(suspect, "suspect hash value"))
 	}
 	for _, line := range slices.Concat(describeClientLimit(s), otherPeerProblems(s), doctor.CertificateProblems(s)) {
 		fmt.Fprintln(stdout, line)
