@@ -177,7 +177,7 @@ function Tiles({ s, t, oldest, list }) {
 function Summary({ s }) {
   const [mark, level, word] = session(s.peer), f = s.fleet;
   return html`<${Card} id="machines" title="Machines" aside=${html`<a href="#/machines">All machines</a>`}><p class="live">
-    ${s.private ? "Runs use this machine and their ssh or Slurm hosts." : s.peer.session === "none" ? `Node ${s.node} has no peer.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : `Peer ${s.peer.node ?? ""}`.trim() + ":"} ${word}.</span>`} ${!s.private && `Seen in the last minute: ${describeWorkers(s)}.`}${f.kind !== "none" && ` The fleet may run ${plural(f.max, "worker")}.`}</p><//>`;
+    ${s.private ? "Runs use this machine and their ssh or Slurm hosts." : s.peer.session === "none" ? `Node ${s.node} has no peer.` : html`<span class=${level}>${mark} ${s.peer.session === "sync" ? `Nodes ${s.node} and ${s.peer.node} are` : `Peer ${s.peer.node ?? ""}`.trim() + ":"} ${word}.</span>`} ${!s.private && `${s.all_kinds?.program_workers ? "Seen in the last minute" : "Connected"}: ${describeWorkers(s)}.`}${f.kind !== "none" && ` The fleet may run ${plural(f.max, "worker")}.`}</p><//>`;
 }
 
 /** Reports whether the node serves an application: it has no hash jobs, and a kind that is used outside runs.

@@ -20,7 +20,7 @@ export function estimate(s, n) {
   const f = s.fleet, speed = s.lane_rate;
   if (!speed && !s.Workers) return f.kind === "none" || f.paused ? "No worker is connected: the job would wait." : "No worker is running. One will be launched.";
   const words = [];
-  words.push(speed ? sentence(about(n / speed) + " of computing on one lane") : "Duration unknown: this node has no rate yet.");
+  if (speed) words.push(sentence(about(n / speed) + " of computing on one lane"));
   if (s.queued > 0 && s.forecast.left_seconds) words.push(`${plural(s.queued, "job")} queued ahead, finishing in ${roughly(s.forecast.left_seconds)}.`);
   if (f.kind === "ec2") {
     words.push(f.price_per_iteration ? `Cost ${money(n * f.price_per_iteration)} at list prices.` : "Cost unknown: no price is known yet.");
