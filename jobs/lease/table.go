@@ -437,48 +437,6 @@ func (t *Table) Expire(now time.Time) []jobs.ID {
 	return lost
 }
 
-// TakeForTransfer leases up to n waiting jobs to another node, for a takeover. It takes the next jobs in
-// order that have at least minLeft iterations left or, if too many smaller jobs are ahead, the longest jobs.
-// HandBack undoes the transfer of a job.
-func (t *Table) TakeForTransfer(now time.Time, to string, n int, minLeft uint64) []jobs.LeaseRef {
-	var held []jobs.LeaseRef
-	var skipped []*entry
-	take := func(e *entry) {
-		t.waiting.remove(e)
-		t.fence++
-		t.assignLease(now, e, to, 0, jobs.Fence{Boot: t.boot, N: t.fence})
-		e.attempts--
-		held = append(held, jobs.LeaseRef{ID: e.id, Fence: e.fence})
-	}
-	for p := len(t.waiting.queues) - 1; p >= 0; p-- {
-		l := &t.waiting.queues[p]
-		for len(held) < n && len(l.byDeadline) > 0 && len(skipped) < maxSkipped {
-			// A rolled-back job is skipped too: its row's checkpoint is untrusted, so no node may resume from it.
-			if e := l.byDeadline[0].e; e.remaining() < minLeft || e.leaseHistory != nil && e.leaseHistory.rolledBack {
-				t.waiting.remove(e)
-				skipped = append(skipped, e)
-			} else {
-				take(e)
-			}
-		}
-		for len(held) < n && len(l.byLength) > 0 && len(skipped) < 2*maxSkipped {
-			if e := l.byLength[0]; e.leaseHistory != nil && e.leaseHistory.rolledBack {
-				t.waiting.remove(e)
-				skipped = append(skipped, e)
-			} else {
-				take(e)
-			}
-		}
-	}
-	for _, e := range skipped {
-		t.waiting.push(e)
-	}
-	return held
-}
-
-// maxSkipped bounds the jobs that TakeForTransfer skips.
-const maxSkipped = 4096
-
 // Holder returns the worker that holds the job and its progress, "" if none does.
 func (t *Table) Holder(id jobs.ID) (worker string, done, iterations uint64) {
 	if e := t.entries[id]; e != nil && e.holder != "" {
