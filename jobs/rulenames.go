@@ -44,7 +44,7 @@ const (
 
 // Rules for blobs and claims (requests to run an attempt). A version is one state of a row. A version from the peer
 // is parked (stored, but not applied) until its blobs are fetched. An Effect acknowledges to the peer that a row is
-// applied with its blobs. See also node/programs_mutants_test.go.
+// applied with its blobs. See also node/pairtest/mutants_test.go.
 const (
 	RuleHoldThenLook       = "C2"   // a writer protects a blob from deletion before checking that it exists
 	RuleRowThenUnlink      = "C3"   // a file is unlinked after the commit that removes its last reference

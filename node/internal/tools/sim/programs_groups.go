@@ -11,7 +11,7 @@ import (
 
 // This file checks how each store orders the jobs of a group, using only its own rows. It needs the real store, and draws from
 // programWorld.groupRNG. Behavior that needs whole nodes, such as their agreement before a lease and the timing of cron slots,
-// is checked by node/programs_groups_seeded_test.go and node/programs_cron_test.go.
+// is checked by node/pairtest/groups_seeded_test.go and node/pairtest/cron_test.go.
 
 // joinGroup puts some new jobs in a group. A unique job has a fixed Place, like the job of a cron slot, because it may be
 // submitted again to either node.
