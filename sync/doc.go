@@ -103,6 +103,7 @@
 //	consume.go     consuming pulls
 //	dispatch.go    claims, permits and the workers of program jobs; order.go checks that a group's job may start
 //	leased.go      the leases of hash jobs
+//	onequeue.go    fetches waiting hash jobs, and forwards reports on running ones
 //	runs.go        the heartbeats of runs
 //	query.go       other state that is not replicated
 //

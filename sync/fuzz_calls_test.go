@@ -19,7 +19,7 @@ import (
 )
 
 // callPaths are the calls of the peer that have a body.
-var callPaths = []string{"/peer/gc", "/peer/steal", "/peer/leased", "/peer/consume", "/peer/pull", "/peer/summary", "/peer/quarantine", "/peer/content"}
+var callPaths = []string{"/peer/gc", "/peer/steal", "/peer/leased", "/peer/consume", "/peer/pull", "/peer/summary", "/peer/quarantine", "/peer/content", "/peer/fetch", "/peer/report"}
 
 // FuzzCalls: whatever the peer sends in a body, it gets a response of a known
 // kind, and nothing panics. The fuzzer knows the fields of a call, so that it

@@ -78,6 +78,8 @@ func (s *server) routes() map[string]http.HandlerFunc {
 		"POST /peer/query":      s.serveQuery,
 		"POST /peer/gc":         s.serveFloor,
 		"POST /peer/steal":      s.serveSteal,
+		"POST /peer/fetch":      s.serveFetch,
+		"POST /peer/report":     s.serveReport,
 		"POST /peer/leased":     s.serveLeased,
 		"POST /peer/consume":    s.serveConsume,
 		"POST /peer/pull":       s.servePull,

@@ -130,6 +130,8 @@ var rights = map[string]string{
 	"GET /peer/changes":                     "p",
 	"POST /peer/gc":                         "p",
 	"POST /peer/steal":                      "p",
+	"POST /peer/fetch":                      "p",
+	"POST /peer/report":                     "p",
 	"POST /peer/content":                    "p",
 	"POST /peer/admit":                      "p",
 	"POST /peer/order":                      "p",

@@ -5,7 +5,7 @@
 //
 // The table holds only some of the store's open jobs. They are loaded highest priority first,
 // then oldest first. The table's owner loads more as needed. order.go defines which job is granted
-// first.
+// first, and pair.go extends that order to the two tables of a pair.
 //
 // Rejected alternatives:
 //

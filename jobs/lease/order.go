@@ -78,9 +78,10 @@ type heapItem struct {
 type grantOrder struct {
 	queues            [jobs.MaxPriority + 1]jobQueue
 	n                 int
-	lanes             float64   // number of lanes that compute this table's jobs
-	backlog           jobs.Work // remaining iterations of the jobs that are not loaded yet
-	lowPriorityCredit float64   // the accumulated share of the lower priorities, in iterations
+	lanes             float64    // number of lanes that compute this table's jobs
+	backlog           jobs.Work  // remaining iterations of the jobs that are on disk or at the peer
+	lowPriorityCredit float64    // the accumulated share of the lower priorities, in iterations
+	peer              peerQueues // set during GrantOrWant
 }
 
 func (e *entry) remaining() uint64 { return e.iterations - e.start.Done }
@@ -94,6 +95,9 @@ func (e *entry) virtualDeadline() int64 {
 }
 
 func (o *grantOrder) queue(e *entry) *jobQueue { return &o.queues[min(e.priority, jobs.MaxPriority)] }
+
+// priority returns the priority of a queue that is not empty.
+func (l *jobQueue) priority() int { return int(min(l.byDeadline[0].e.priority, jobs.MaxPriority)) }
 
 // push adds a waiting job.
 func (o *grantOrder) push(e *entry) {
@@ -139,23 +143,25 @@ func (o *grantOrder) remove(e *entry) {
 	}
 }
 
-// first returns the next job to grant, nil if none waits. busy is the remaining
+// first returns the next job to grant, nil if none waits or the peer has more urgent ones. busy is the remaining
 // iterations of the leased jobs.
 func (o *grantOrder) first(busy jobs.Work) *entry {
 	top, low := o.top()
-	if top == nil {
+	if top == nil || o.peer.outranks(top) {
 		return nil
 	}
-	if low != nil && o.lowPriorityCredit >= float64(low.remaining()) {
+	if low != nil && o.lowPriorityCredit >= float64(low.remaining()) && !o.peer.hasLower(top, low.head()) {
 		return low
 	}
-	if len(top.byLength) > 0 && !(top.grantedEarly && len(top.byDeadline) > 1) {
-		e := top.byLength[0]
-		if float64(e.remaining())*o.lanes >= top.work.Plus(busy).Plus(o.backlog).Float() {
-			return e
-		}
+	if len(top.byLength) > 0 && o.isCritical(top, top.byLength[0].remaining(), busy) {
+		return top.byLength[0]
 	}
 	return top.byDeadline[0].e
+}
+
+// isCritical reports whether a chain with n iterations left may skip the queue top now.
+func (o *grantOrder) isCritical(top *jobQueue, n uint64, busy jobs.Work) bool {
+	return !top.grantedEarly && float64(n)*o.lanes >= top.work.Plus(busy).Plus(o.backlog).Float()
 }
 
 // top returns the queue of the highest priority that has waiting jobs, and the job with the earliest deadline
@@ -182,7 +188,7 @@ func (o *grantOrder) grant(e *entry) {
 	switch {
 	case l != top:
 		o.lowPriorityCredit -= float64(e.remaining())
-	case low == nil:
+	case low == nil && !o.peer.hasLower(top, Head{}):
 		o.lowPriorityCredit = 0
 	default:
 		o.lowPriorityCredit += float64(e.remaining()) / lowPriorityRatio

@@ -38,7 +38,7 @@ type Origin struct {
 }
 
 // Apply applies a worker's report to the table. Progress is saved at most once
-// per interval, and when the job is handed back.
+// per interval, when the job is handed back, and with the rungs of a remote worker.
 func (t *Table) Apply(now time.Time, worker string, r *jobs.Report, interval time.Duration) Applied {
 	var a Applied
 	e, held := t.entries[r.ID], t.held(r.LeaseRef)
@@ -71,7 +71,9 @@ func (t *Table) Apply(now time.Time, worker string, r *jobs.Report, interval tim
 		if a.Gained == 0 {
 			a.From = jobs.Progress{}
 		}
-		if r.Kind == jobs.ReportHandBack {
+		// A remote worker sends each rung once while it runs, and may outlive this table.
+		hasRemoteRungs := len(r.Rungs) > 0 && held.ttl > 0
+		if r.Kind == jobs.ReportHandBack || hasRemoteRungs {
 			interval = 0
 		}
 		if a.checkpoint, a.Save = t.Due(now, r.LeaseRef, interval); !a.Save && r.Kind == jobs.ReportHandBack {

@@ -10,9 +10,10 @@ import (
 // order, before the write returns. A job that does not enter the table at its commit enters later, in a page read from
 // disk. window.moreOnDisk or window.isCatchingUp is set while open jobs may be only on disk.
 
-// host lists the methods that the replication engine calls. The engine finds the last two interfaces by type assertion.
+// host lists the methods that the replication engine calls. The engine finds the last three interfaces by type assertion.
 type host interface {
 	peersync.Host
+	peersync.HashQueue
 	peersync.Leaser
 	peersync.Quarantiner
 }
@@ -108,7 +109,9 @@ func (q *Queue) applyCommit(j *jobs.Job) (waits, leftOnDisk bool) {
 	default:
 		// The job is new, or its Idempotency-Key was reused with other data.
 		q.table.Remove(j.ID)
-		if !q.window.hasRoomFor(int(j.Priority), q.table.Waiting()) && !q.table.OnCriticalPath(*j) {
+		// A job that was fetched for a worker precedes those on disk.
+		isFetched := j.OwnEpoch > 0 && len(q.fetchSlots) > 0
+		if !isFetched && !q.window.hasRoomFor(int(j.Priority), q.table.Waiting()) && !q.table.OnCriticalPath(*j) {
 			q.window.skip(j)
 			return false, true
 		}

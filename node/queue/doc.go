@@ -46,7 +46,9 @@
 // The peer:
 //
 //	pair.go       serves the peer's requests for this node's load, jobs and quarantines
-//	rebalance.go  takes over the jobs of a dead peer, and steals from a busy one
+//	fetch.go      moves waiting jobs to the node at which a worker asks for them
+//	forward.go    forwards reports on running jobs to their home
+//	rebalance.go  takes over the jobs of a dead peer, and steals from one of 0.9.0
 //	stalepeer.go  takes over the jobs of a peer whose copy is stale
 //
 // Statistics:

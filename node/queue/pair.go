@@ -70,10 +70,11 @@ func (q *Queue) Load() peersync.Load {
 	l.Unsaved = d.unsaved
 	l.LongestLeft, l.JobRate = d.longestLeft, d.jobRate
 	l.Waiting = max(localCounts.Open-l.Leased, 0)
-	// A node that is behind grants no leases, so it reports no workers. A peer of an earlier release then steals the jobs.
+	// A node that is behind grants no leases, so it reports no workers and no heads. The peer then steals the jobs.
 	if isBehind {
 		return l
 	}
+	l.Heads = new(q.table.Heads())
 	l.WorkerHashes = d.workerHashes
 	for key, s := range q.workers {
 		cores := int64(max(s.worker.Cores, 1))
@@ -158,6 +159,11 @@ func (q *Queue) GiveAway(ctx context.Context, to string, limit int) ([]jobs.ID, 
 	}
 	held := q.table.TakeForTransfer(q.now(), to, limit, minIterations)
 	q.mu.Unlock()
+	return q.transfer(ctx, to, held)
+}
+
+// transfer commits the new home of the jobs that the table holds for it, and returns those that moved.
+func (q *Queue) transfer(ctx context.Context, to string, held []jobs.LeaseRef) ([]jobs.ID, error) {
 	if len(held) == 0 {
 		return nil, nil
 	}

@@ -7,15 +7,16 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/store"
+	peersync "workmanager/sync"
 )
 
 // lowPriorityPageSize is how many hash jobs of each lower priority are kept in the lease table while more urgent jobs fill it.
 const lowPriorityPageSize = 16
 
-// updateCapacityEstimate gives the lease table the number of lanes of all workers, and the amount of work that waits only on
-// disk. open is the remaining iterations of this node's open jobs. q.mu must be held.
-func (q *Queue) updateCapacityEstimate(open jobs.Work) {
-	lanes := 0
+// updateCapacityEstimate gives the lease table the number of lanes of all workers, and the amount of work that is only on
+// disk or at the peer. open is the remaining iterations of this node's open jobs. q.mu must be held.
+func (q *Queue) updateCapacityEstimate(open jobs.Work, peer *peersync.Load) {
+	lanes := int(peer.Workers) * hashchain.Lanes()
 	for _, s := range q.workers {
 		// Assume that other machines have about as many lanes per core as this one.
 		lanes += max(s.worker.Cores, 1) * hashchain.Lanes()
@@ -25,7 +26,7 @@ func (q *Queue) updateCapacityEstimate(open jobs.Work) {
 		more = open.Sub(in.Lo)
 		more.Hi -= in.Hi
 	}
-	q.table.SetOutlook(lanes, more)
+	q.table.SetOutlook(lanes, more.Plus(peer.Remaining))
 }
 
 // loadLowerPriorities reads the oldest few jobs of each lower priority into the table while urgent jobs keep it full.

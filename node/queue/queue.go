@@ -62,6 +62,7 @@ type Queue struct {
 	stopOnce        sync.Once
 	refill          chan struct{}  // signals that the window needs a page; capacity 1
 	takeOverSlot    chan struct{}  // semaphore that allows one takeover at a time
+	fetchSlots      chan struct{}  // semaphore that allows maxFetches fetches at a time
 	markingPulls    sync.RWMutex   // read-locked while results are marked as pulled
 	savingRollbacks sync.Mutex     // allows one commit of rollbacks at a time
 	losses          []loss         // expired leases, not committed yet; used only by Run
@@ -80,6 +81,8 @@ type Queue struct {
 	wake           chan struct{} // closed when a job becomes available; nil if no worker waits
 	waiters        int           // long polls waiting on wake
 	lastStep       time.Time
+	fetchAt        time.Time // earliest time of the next fetch, by the system's clock
+	bulkGrantAt    time.Time // when a worker last got at least lease.BulkJobs jobs
 	hadOutage      bool      // workers could not renew their leases since the last step, so the next step extends them all
 	stallCheckedAt time.Time // when leases were last checked for progress
 }
@@ -138,7 +141,8 @@ func New(cfg Config, l *Listener) (*Queue, error) {
 		pair: cfg.Commit.Pair, commit: cfg.Commit,
 		scheme: "http://", fleetState: cfg.Fleet, beforeCancel: cfg.BeforeCancel,
 		stopping: make(chan struct{}), refill: make(chan struct{}, 1), takeOverSlot: make(chan struct{}, 1),
-		table: lease.New(s.JobTable.Boot()), workers: map[string]*workerInfo{},
+		fetchSlots: make(chan struct{}, maxFetches),
+		table:      lease.New(s.JobTable.Boot()), workers: map[string]*workerInfo{},
 		window: newWindow(maxWindow, windowPage), reads: map[*pageRead]struct{}{},
 	}
 	if cfg.TLS {
@@ -226,7 +230,7 @@ func (q *Queue) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jo
 			return nil, nil
 		}
 		// While this node is behind, a remote worker gets an error and tries the peer. The built-in worker, whose
-		// Instance is empty, gets no jobs from grant and waits below.
+		// Instance is empty, gets no jobs and waits below.
 		if w.Instance != "" {
 			if err := q.pair.AwaitCatchUp(ctx, time.Until(deadline), q.stopping); err != nil {
 				return nil, err
@@ -236,11 +240,11 @@ func (q *Queue) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jo
 		if err := q.FollowPauses(ctx); err != nil {
 			return nil, err
 		}
-		leases, more := q.grant(w, c)
+		leases, more := q.grantInPairOrder(ctx, w, c)
 		if len(leases) > 0 {
 			return q.deliverLeases(ctx, w, leases), nil
 		}
-		// grant returns no channel for a quarantined worker. Try again if the quarantine has been lifted since then, or
+		// There is no channel for a quarantined worker. Try again if the quarantine has been lifted since then, or
 		// is lifted during the wait.
 		if more == nil {
 			if lifted := q.verifier.Quarantined(w); lifted == nil || q.waitForRetry(ctx, timeout, lifted) {
@@ -297,21 +301,27 @@ func (q *Queue) waitForRetry(ctx context.Context, timeout <-chan time.Time, lift
 	return false
 }
 
-// grant leases available jobs. If there are none, it returns a channel that is closed when more become available. The
-// channel is nil for a quarantined worker.
-func (q *Queue) grant(w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan struct{}) {
+// grantOrWant leases available jobs, or names those to fetch first from a peer with the given heads. If there are
+// neither, it returns a channel that is closed when more become available. The channel is nil for a quarantined worker.
+func (q *Queue) grantOrWant(w jobs.Worker, c jobs.Capacity, theirs *lease.Heads) (_ []jobs.Lease, more <-chan struct{}, f peersync.Fetch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.now()
 	if q.verifier.Quarantined(w) != nil {
-		return nil, nil
+		return nil, nil, f
 	}
 	q.recordWorker(now, w)
 	q.updateLeasingBlocked()
 	if isDraining, _ := q.roster.Draining(w); q.leasingBlocked || q.paused || isDraining {
 		c.Jobs = 0
 	}
-	leases := q.table.Grant(now, w.Key(), c, ttlOf(w))
+	leases, wants := q.table.GrantOrWant(now, w.Key(), c, ttlOf(w), theirs)
+	if len(wants) > 0 {
+		return nil, nil, peersync.Fetch{Wants: wants, IsIdle: q.table.Waiting() == 0}
+	}
+	if len(leases) >= lease.BulkJobs {
+		q.bulkGrantAt = now
+	}
 	if q.window.moreOnDisk && q.table.Waiting() < q.window.size/2 {
 		q.requestRefill()
 	}
@@ -319,20 +329,20 @@ func (q *Queue) grant(w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan stru
 		if s := q.workers[w.Key()]; s.leasedAt.IsZero() {
 			s.leasedAt = now
 		}
-		return leases, nil
+		return leases, nil, f
 	}
 	// Grant stopped before it had examined all waiting jobs. Have the caller try again at once, which lets others take
 	// the lock in between.
 	if q.table.Searches(w.Key()) {
-		return nil, closedChannel
+		return nil, closedChannel, f
 	}
 	if q.wake == nil {
 		q.wake = make(chan struct{})
 	}
-	return nil, q.wake
+	return nil, q.wake, f
 }
 
-// closedChannel makes the caller of grant try again at once.
+// closedChannel makes the caller of grantOrWant try again at once.
 var closedChannel = func() chan struct{} {
 	c := make(chan struct{})
 	close(c)
@@ -361,8 +371,9 @@ func (q *Queue) requestRefill() {
 func (q *Queue) step(ctx context.Context, now time.Time) error {
 	open, isStalled := q.store.JobTable.CountsOf(q.node), q.store.JobTable.IsStalled()
 	isBehind := q.pair.Behind() != nil
+	peerLoad := q.sharedLoad()
 	q.mu.Lock()
-	// Refill even if no worker asks for jobs here, because the peer may steal them.
+	// Refill even if no worker asks for jobs here, because the peer may fetch them.
 	if q.window.moreOnDisk && q.table.Waiting() < q.window.size/2 {
 		q.requestRefill()
 	}
@@ -392,7 +403,7 @@ func (q *Queue) step(ctx context.Context, now time.Time) error {
 		q.losses = append(q.losses, loss{q.table.Work(id), q.table.Attempts(id), restarts, q.table.Retries(id), q.table.Blamed(id)})
 	}
 	stalled := q.endStalledLeases(now)
-	q.updateCapacityEstimate(open.Remaining)
+	q.updateCapacityEstimate(open.Remaining, &peerLoad)
 	for key, s := range q.workers {
 		timeout := workerTimeout
 		if _, isSent := q.roster.Draining(s.worker); isSent {

@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lease"
 	peersync "workmanager/sync"
 )
 
 // Each hash job belongs to one node of the pair, and only that node leases it. This file moves jobs here from the
-// peer: by takeover if the peer is dead, and by stealing if the peer is busy.
+// peer: by takeover if the peer is dead, and by stealing if it does not serve fetches (see sharedLoad).
 
 const (
 	// minBacklogToSteal applies when only a few jobs wait at the peer. An idle node then steals only if the peer's
@@ -126,6 +127,15 @@ func (q *Queue) rebalance(ctx context.Context) error {
 	p := q.pair.Peer()
 	if p.LoadFresh && p.Load.IsStale && cores > 0 {
 		return q.takeOverFromStalePeer(ctx, p.Node)
+	}
+	if heads := q.sharedLoad().Heads; heads != nil {
+		// Let the idle workers fetch the peer's jobs.
+		if *heads != (lease.Heads{}) {
+			q.mu.Lock()
+			q.wakeWorkers(1)
+			q.mu.Unlock()
+		}
+		return nil
 	}
 	if !idle {
 		return q.takeOverEarly(ctx, cores)

@@ -48,10 +48,10 @@ func (q *Queue) deliverLeases(ctx context.Context, w jobs.Worker, leases []jobs.
 }
 
 // adopt handles reports for leases unknown to this node: the job's home died or restarted, the
-// lease expired, or the peer granted the lease. If the job is queued at this node or belongs to a dead peer,
+// lease expired, or a report could not be forwarded. If the job is queued at this node or belongs to a dead peer,
 // the worker gets a new lease under the old fence (lease number) and continues. For all other jobs
 // adopt returns verdicts, by index in the batch.
-func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (map[int]jobs.Verdict, error) {
+func (q *Queue) adopt(ctx context.Context, peerDeadline time.Time, w jobs.Worker, batch []jobs.Report) (map[int]jobs.Verdict, error) {
 	if w.Instance == "" {
 		return nil, nil
 	}
@@ -74,6 +74,8 @@ func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (
 	if err != nil {
 		return nil, err
 	}
+	peerCtx, cancel := context.WithDeadline(ctx, peerDeadline)
+	defer cancel()
 	var saved []store.Fact
 	peerQueries := 0
 	for i, j := range peerJobs {
@@ -82,7 +84,7 @@ func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (
 		v := jobs.Kept
 		if peerQueries < maxPeerQueries && q.pair.Connected() {
 			peerQueries++
-			if v, err = q.peerVerdict(ctx, w, j); err != nil {
+			if v, err = q.peerVerdict(peerCtx, w, j); err != nil {
 				peerQueries = maxPeerQueries
 			}
 		}
@@ -93,6 +95,8 @@ func (q *Queue) adopt(ctx context.Context, w jobs.Worker, batch []jobs.Report) (
 				if !r.Of(j) || j.Restarts > 0 {
 					return j, false
 				}
+				reached := jobs.RungsBy(j.Iterations, int(j.Keep), r.Progress.Done)
+				j, _ = j.AddRungs(r.RungsFrom, r.Rungs.First(reached-r.RungsFrom))
 				return j.Advance(r.Progress)
 			}})
 		}

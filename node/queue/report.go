@@ -3,17 +3,17 @@ package queue
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/lease"
 	"workmanager/jobs/store"
 )
 
-// Report applies a worker's reports on leased hash jobs to the lease table and to the store. It returns a verdict for
-// each, which tells the worker whether to continue the job or stop. A final value is accepted from any worker at any
-// time. Only the holder of a valid lease may fail a job, or renew or release the lease. The verifier recomputes a sample
-// of the values.
-func (q *Queue) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error) {
+// report applies a worker's reports to the lease table and to the store, and waits for the peer until peerDeadline at
+// most. A final value is accepted from any worker at any time. Only the holder of a valid lease may fail a job, or renew
+// or release the lease. The verifier recomputes a sample of the values.
+func (q *Queue) report(ctx context.Context, peerDeadline time.Time, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error) {
 	if err := q.checkWorkerLimit(w); err != nil {
 		return nil, err
 	}
@@ -26,7 +26,7 @@ func (q *Queue) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) 
 		return verdicts, nil
 	}
 	// For each lease that is unknown here, adopt grants a new lease or returns a verdict.
-	adoptVerdicts, err := q.adopt(ctx, w, batch)
+	adoptVerdicts, err := q.adopt(ctx, peerDeadline, w, batch)
 	if err != nil {
 		return nil, err
 	}

@@ -31,6 +31,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lease"
 )
 
 // Limits on the data that a node accepts from its peer. A chunk is the batch of rows in one reply, and an effect
@@ -210,6 +211,7 @@ const (
 	helloLongestLeft
 	helloJobRate
 	helloWorkerHashes // 4 bytes each
+	helloHeads        // three varints for each priority
 )
 
 var helloNames = []string{
@@ -222,6 +224,7 @@ var helloNames = []string{
 	helloParked: "parked", helloParkedFor: "parked_for", helloStorage: "storage", helloStale: "stale", helloBehind: "behind",
 	helloMinRetention: "min_retention", helloWantedFloor: "wanted_floor",
 	helloUnsaved: "unsaved", helloLongestLeft: "longest_left", helloJobRate: "job_rate", helloWorkerHashes: "worker_hashes",
+	helloHeads: "heads",
 }
 
 // AppendHello appends the frame of h.
@@ -393,7 +396,35 @@ func appendLoad(b []byte, l *Load) []byte {
 	for _, h := range l.WorkerHashes[:min(len(l.WorkerHashes), maxWorkerHashes)] {
 		hashes = binary.LittleEndian.AppendUint32(hashes, h)
 	}
-	return appendBytes(b, helloWorkerHashes, hashes)
+	b = appendBytes(b, helloWorkerHashes, hashes)
+	return appendBytes(b, helloHeads, encodeHeads(l.Heads))
+}
+
+func encodeHeads(heads *lease.Heads) (b []byte) {
+	if heads == nil {
+		return nil
+	}
+	b = make([]byte, 0, 64)
+	for _, h := range heads {
+		b = binary.AppendUvarint(b, uint64(h.Deadline))
+		b = binary.AppendUvarint(b, h.Left)
+		b = binary.AppendUvarint(b, h.Longest)
+	}
+	return b
+}
+
+func decodeHeads(val []byte) (*lease.Heads, error) {
+	heads, r := new(lease.Heads), bytes.NewReader(val)
+	for p := range heads {
+		deadline, err1 := binary.ReadUvarint(r)
+		left, err2 := binary.ReadUvarint(r)
+		longest, err3 := binary.ReadUvarint(r)
+		if err := errors.Join(err1, err2, err3); err != nil {
+			return nil, err
+		}
+		heads[p] = lease.Head{Deadline: int64(deadline), Left: left, Longest: longest}
+	}
+	return heads, nil
 }
 
 // decodeField decodes one field of a Load and skips other keys.
@@ -437,6 +468,8 @@ func (l *Load) decodeField(key uint64, val []byte) (err error) {
 		for ; len(val) >= 4 && len(l.WorkerHashes) < maxWorkerHashes; val = val[4:] {
 			l.WorkerHashes = append(l.WorkerHashes, binary.LittleEndian.Uint32(val))
 		}
+	case helloHeads:
+		l.Heads, err = decodeHeads(val)
 	case helloStorage:
 		var n int
 		n, err = readNumber[int](val, math.MaxUint8)

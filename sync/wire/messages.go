@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lease"
 )
 
 // The peer long-polls the feed from a cursor; the head is the newest position. A peer without a valid cursor
@@ -97,6 +98,8 @@ type Load struct {
 
 	MinRetention time.Duration // the age from which the node lets ended jobs be deleted early; 0 for never, and up to 0.8.0
 	WantedFloor  time.Time     // the floor at which the node's database would fit its disk; zero if it fits
+
+	Heads *lease.Heads // the next hash jobs; nil while the node is behind, and up to 0.9.0
 
 	// The remaining fields are only for the status, and are zero up to 0.8.0.
 	Unsaved      uint64   // iterations that were done under leases and are not in the rows yet

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lease"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -187,6 +188,8 @@ func TestMessagesRoundTrip(t *testing.T) {
 		if n := rng.IntN(4); n > 0 {
 			load.Fleet = make([]byte, (n-1)*maxFleet/2)
 			load.Unsaved, load.LongestLeft, load.JobRate = rng.Uint64(), rng.Uint64(), rng.Uint64()
+			load.Heads = new(lease.Heads)
+			load.Heads[3*n] = lease.Head{Deadline: -num(), Left: rng.Uint64(), Longest: rng.Uint64()}
 			load.WorkerHashes = append(make([]uint32, maxWorkerHashes/n-1), rng.Uint32())
 		}
 		live := jobs.LSeq(num())

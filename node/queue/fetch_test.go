@@ -1,0 +1,12 @@
+package queue
+
+import (
+	"context"
+
+	"workmanager/jobs"
+)
+
+// grant is one round of Lease.
+func (q *Queue) grant(w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan struct{}) {
+	return q.grantInPairOrder(context.Background(), w, c)
+}
