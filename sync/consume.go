@@ -35,6 +35,9 @@ type PullCall struct {
 	Key   string
 	IDs   []jobs.ID
 	Want  bool // with PullNote: return the results even if Key had none recorded before
+	// Rivals has, with PullHold, the ascending completion times of the caller's results, in Unix microseconds. Only
+	// results that are among the oldest Top of both nodes are held. Release 0.9.0 ignores it.
+	Rivals []int64
 }
 
 // PullReply is the response to a PullCall.
@@ -50,13 +53,14 @@ type PullReply struct {
 
 type pullBody struct {
 	caller
-	Do    string `json:"do"`
-	Owner string `json:"owner,omitempty"`
-	Top   int    `json:"top,omitempty"`
-	Hold  uint64 `json:"hold,omitempty"`
-	Key   string `json:"key,omitempty"`
-	IDs   []byte `json:"ids,omitempty"` // 16 bytes each
-	Want  bool   `json:"want,omitempty"`
+	Do     string  `json:"do"`
+	Owner  string  `json:"owner,omitempty"`
+	Top    int     `json:"top,omitempty"`
+	Hold   uint64  `json:"hold,omitempty"`
+	Key    string  `json:"key,omitempty"`
+	IDs    []byte  `json:"ids,omitempty"` // 16 bytes each
+	Want   bool    `json:"want,omitempty"`
+	Rivals []int64 `json:"rivals,omitempty"`
 }
 
 // MaxBody leaves room for all IDs of a key: 100,000 results take 2 MB.
@@ -82,7 +86,7 @@ func (cl *client) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 		results, err := cl.Consume(ctx, c.Top, "", false)
 		return PullReply{Results: results}, err
 	}
-	in := pullBody{cl.net.caller, c.Do, c.Owner, c.Top, c.Hold, c.Key, packIDs(c.IDs), c.Want}
+	in := pullBody{cl.net.caller, c.Do, c.Owner, c.Top, c.Hold, c.Key, packIDs(c.IDs), c.Want, c.Rivals}
 	var out pullReplyBody
 	if err := cl.net.call(ctx, consumeTimeout, http.MethodPost, "/peer/pull", in, &out); err != nil {
 		if !errors.Is(err, ErrNoPeer) {
@@ -96,7 +100,7 @@ func (cl *client) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 
 func (s *server) servePull(w http.ResponseWriter, r *http.Request) {
 	serveCall(s, w, r, func(ctx context.Context, c *pullBody) (any, error) {
-		in := PullCall{Do: c.Do, Owner: c.Owner, Top: max(c.Top, 0), Hold: c.Hold, Key: c.Key, Want: c.Want, IDs: unpackIDs(c.IDs)}
+		in := PullCall{Do: c.Do, Owner: c.Owner, Top: max(c.Top, 0), Hold: c.Hold, Key: c.Key, Want: c.Want, IDs: unpackIDs(c.IDs), Rivals: c.Rivals}
 		out, err := s.host.PullHere(ctx, in)
 		if err != nil {
 			return nil, err
@@ -119,6 +123,14 @@ func unpackIDs(raw []byte) []jobs.ID {
 		ids = append(ids, jobs.ID(raw[:16]))
 	}
 	return ids
+}
+
+// HoldingPeer returns the peer's name if it is connected and can hold results, or "".
+func (e *Engine) HoldingPeer() string {
+	if !e.Connected() || !e.Holds() {
+		return ""
+	}
+	return e.Peer().Node
 }
 
 // ReadTo waits up to AckTimeout until this node has read the peer's feed up to l, and reports whether it has.

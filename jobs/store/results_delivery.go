@@ -1,12 +1,14 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/binary"
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store/internal/sqlrows"
 )
 
 // A pull is a client's request for undelivered results of completed jobs. To deliver each result once, the pull
@@ -57,6 +59,34 @@ func (s *ResultQueue) Hold(ctx context.Context, owner string, top int, others ..
 		done = len(got) < want || len(h.Results) >= top
 	}
 	return h, nil
+}
+
+// Peek returns the completion times, in Unix microseconds, of a home's oldest top results that are neither pulled
+// nor held here. The home "" is this node.
+func (s *ResultQueue) Peek(ctx context.Context, owner, home string, top int) (times []int64, err error) {
+	of := resultScope{cmp.Or(home, s.opt.Node), owner}
+	s.holds.remainingCapacity(s.opt.Now()) // ends the expired holds
+	// If a hold ends during a scan, the scan may not see that its results were pulled, and is repeated once.
+	for range 2 {
+		from, generation := s.holds.position(of)
+		query, args := byOwner(owner, oldestSQL, ownedOldestSQL, of.home, from, top+maxHeld)
+		var scan resultScanner
+		times = times[:0]
+		err = sqlrows.Each(ctx, s.query, query, func(row scanner) error {
+			r, err := scan.withSeq(row, new(jobs.LSeq))
+			if err != nil || len(times) == top {
+				return cmp.Or(err, sqlrows.ErrStop)
+			}
+			if !s.holds.Held(r.ID) {
+				times = append(times, scan.done)
+			}
+			return nil
+		}, args...)
+		if _, latest := s.holds.position(of); latest == generation {
+			break
+		}
+	}
+	return times, s.readError("read the oldest results", err)
 }
 
 // Renew extends a hold, and returns false if the hold has ended.

@@ -39,6 +39,7 @@ const (
 // Store is implemented by *store.ResultQueue.
 type Store interface {
 	Hold(ctx context.Context, owner string, top int, others ...string) (store.Held, error)
+	Peek(ctx context.Context, owner, home string, top int) ([]int64, error)
 	Renew(n uint64) bool
 	Release(n uint64)
 	MarkPulled(ctx context.Context, ids []jobs.ID) (missing []jobs.ID, err error)
@@ -52,6 +53,8 @@ type Peer interface {
 	// Unsynced returns why writes currently do not wait for replication, or "" if they do.
 	Unsynced() string
 	Connected() bool
+	// HoldingPeer returns the peer's name if it is connected and can hold results, or "".
+	HoldingPeer() string
 	// MayTakeOver returns the peer's name if the peer is dead, or "".
 	MayTakeOver() string
 	// First reports whether this node has the smaller name.
@@ -88,11 +91,12 @@ type Answer struct {
 
 	n          *Node
 	hasKey     bool
-	localHold  uint64    // the ID of the hold on this node's results, or 0
-	peerHolds  []uint64  // the IDs of the holds at the peer, one per page of its results
-	peerStart  int       // Results[peerStart:] came from the peer
-	peerSeq    jobs.LSeq // latest position of those results in the peer's feed
-	peerFailed bool      // a call has failed, so the peer is not called again
+	localHold  uint64        // the ID of the hold on this node's results, or 0
+	peerHolds  []uint64      // the IDs of the holds at the peer, one per page of its results
+	peerIDs    []jobs.ID     // the results that may be the peer's, in the order of Results
+	fetchTime  time.Duration // the time spent fetching them
+	peerSeq    jobs.LSeq     // latest position of those results in the peer's feed
+	peerFailed bool          // a call has failed, so the peer is not called again
 }
 
 // Begin holds and returns undelivered results, oldest first; top is the maximum number. A key that was used before
@@ -111,24 +115,85 @@ func (n *Node) Begin(ctx context.Context, top int, key string) (*Answer, error) 
 			return a, a.replayKey(ctx, owner, key, known.IDs)
 		}
 	}
-	var others []string
-	if dead := n.Peer.MayTakeOver(); dead != "" {
-		others = append(others, dead)
+	a.updateDurability(n.Peer.Unsynced())
+	held, err := a.holdOldest(ctx, owner, top)
+	if err == nil && key != "" {
+		err = a.commitKey(ctx, owner, key, held)
 	}
-	held, err := n.Store.Hold(ctx, owner, top, others...)
 	if err != nil {
+		a.release(ctx)
 		return nil, err
 	}
-	a.Results, a.localHold, a.peerStart = held.Results, held.N, len(held.Results)
-	a.updateDurability(n.Peer.Unsynced())
-	a.fetchFromPeer(ctx, owner, top)
-	if key != "" {
-		if err := a.commitKey(ctx, owner, key, held.Last); err != nil {
-			a.release(ctx)
-			return nil, err
+	return a, nil
+}
+
+// holdOldest fills the answer with the oldest top results of both nodes, and returns this node's part. It holds no
+// others, which concurrent pulls would miss.
+func (a *Answer) holdOldest(ctx context.Context, owner string, top int) (store.Held, error) {
+	ours, first, err := a.n.peek(ctx, owner, top)
+	if err != nil {
+		return store.Held{}, err
+	}
+	a.fetchFromPeer(ctx, owner, top-first, ours[min(first, len(ours)):])
+	var others []string
+	if dead := a.n.Peer.MayTakeOver(); dead != "" {
+		others = append(others, dead)
+	}
+	begin := a.n.now()
+	held, err := a.n.Store.Hold(ctx, owner, top-len(a.Results), others...)
+	if err != nil {
+		return store.Held{}, err
+	}
+	// Ask the peer for the rest if it was not asked, or if another pull has taken some of this node's results.
+	mayHaveMore := first == top || len(held.Results) < len(ours)
+	if a.n.now().Sub(begin) > store.HoldTTL/4 { // the peer's holds might expire before their first renewal
+		a.release(ctx)
+		a.Results, a.fetchTime = nil, 0
+		mayHaveMore = true
+	}
+	a.localHold = held.N
+	if mayHaveMore {
+		a.fetchFromPeer(ctx, owner, top-len(held.Results), nil)
+	}
+	byAge := func(x, y jobs.Result) int { return x.DoneAt.Compare(y.DoneAt) }
+	slices.SortStableFunc(a.Results, byAge)
+	a.peerIDs = idsOf(a.Results)
+	a.Results = append(append([]jobs.Result{}, held.Results...), a.Results...)
+	slices.SortStableFunc(a.Results, byAge)
+	return held, nil
+}
+
+// peek returns the completion times of this node's oldest results, and how many of those are among the pair's oldest
+// top according to this node's rows. That is a lower bound, since the rows do not show what the peer is delivering.
+// If the peer has no results, peek returns nil and top.
+func (n *Node) peek(ctx context.Context, owner string, top int) (ours []int64, first int, err error) {
+	peer := n.Peer.HoldingPeer()
+	if peer == "" {
+		return nil, top, nil
+	}
+	theirs, err := n.Store.Peek(ctx, owner, peer, top)
+	if err != nil || len(theirs) == 0 {
+		return nil, top, err
+	}
+	ours, err = n.Store.Peek(ctx, owner, "", top)
+	return ours, countOldest(ours, theirs, top), err
+}
+
+// countOldest returns how many of the earliest top times of two ascending lists are in ours.
+func countOldest(ours, theirs []int64, top int) int {
+	for i, at := range ours[:min(len(ours), top)] {
+		if rival := top - 1 - i; rival < len(theirs) && theirs[rival] < at {
+			return i
 		}
 	}
-	return a, nil
+	return min(len(ours), top)
+}
+
+func (n *Node) now() time.Time {
+	if n.Now == nil {
+		return time.Time{}
+	}
+	return n.Now()
 }
 
 // updateDurability sets the answer's durability to "local" if reason is not empty, and to "both" otherwise. Once a reason
@@ -154,15 +219,15 @@ func (a *Answer) callPeer(ctx context.Context, c peersync.PullCall) (peersync.Pu
 }
 
 // fetchFromPeer adds the peer's results until the answer has the maximum number (top), a call fails or
-// fetchTimeout passes.
-func (a *Answer) fetchFromPeer(ctx context.Context, owner string, top int) {
-	now := a.n.Now
-	if now == nil {
-		now = func() time.Time { return time.Time{} }
-	}
-	for begin := now(); len(a.Results) < top && now().Sub(begin) < fetchTimeout; {
-		want := min(top-len(a.Results), pageSize)
-		r, ok := a.callPeer(ctx, peersync.PullCall{Do: peersync.PullHold, Owner: owner, Top: want})
+// fetchTimeout passes. It leaves room for the rivals that are older; see peersync.PullCall.
+func (a *Answer) fetchFromPeer(ctx context.Context, owner string, top int, rivals []int64) {
+	for len(a.Results) < top && a.fetchTime < fetchTimeout {
+		room := top - len(a.Results)
+		want := min(room, pageSize)
+		youngest := rivals[min(room-want, len(rivals)):min(room, len(rivals))] // those that this page would displace
+		begin := a.n.now()
+		r, ok := a.callPeer(ctx, peersync.PullCall{Do: peersync.PullHold, Owner: owner, Top: want, Rivals: youngest})
+		a.fetchTime += a.n.now().Sub(begin)
 		if !ok {
 			return
 		}
@@ -176,7 +241,7 @@ func (a *Answer) fetchFromPeer(ctx context.Context, owner string, top int) {
 
 // commitKey stores the key's list on both nodes. If a concurrent pull with the same key wins,
 // the answer takes the winner's results.
-func (a *Answer) commitKey(ctx context.Context, owner, key string, last jobs.LSeq) error {
+func (a *Answer) commitKey(ctx context.Context, owner, key string, local store.Held) error {
 	proposed := idsOf(a.Results)
 	ids := proposed
 	first := a.n.Peer.First()
@@ -202,8 +267,8 @@ func (a *Answer) commitKey(ctx context.Context, owner, key string, last jobs.LSe
 		a.release(ctx)
 		return a.loadResults(ctx, ids, func(bool) []jobs.Result { return r.Results })
 	}
-	if a.Durability.Both && a.peerStart > 0 {
-		a.updateDurability(a.n.Peer.HasRow(ctx, ids[a.peerStart-1], last).Reason)
+	if n := len(local.Results); a.Durability.Both && n > 0 {
+		a.updateDurability(a.n.Peer.HasRow(ctx, local.Results[n-1].ID, local.Last).Reason)
 	}
 	if a.Durability.Both && len(a.peerHolds) > 0 && !a.n.Peer.ReadTo(ctx, a.peerSeq) {
 		a.updateDurability(reasonBehind)
@@ -246,10 +311,11 @@ func (a *Answer) loadResults(ctx context.Context, ids []jobs.ID, fromPeer func(w
 	if err != nil {
 		return err
 	}
-	a.Results, a.peerStart = results, 0
+	a.Results = results
 	if more := fromPeer(whole); len(more) > len(results) {
 		a.Results = more
 	}
+	a.peerIDs = idsOf(a.Results)
 	switch {
 	case !a.Durability.Both:
 	case !whole:
@@ -290,8 +356,8 @@ func (a *Answer) Settle(ctx context.Context, written bool) error {
 	}
 	// The peer must learn of the marks before its holds expire, or it would deliver those results again. If the marks
 	// do not replicate in time, call the peer to mark all of its results, not only those that this node lacks.
-	if fromPeer := idsOf(a.Results[a.peerStart:]); len(fromPeer) > 0 && !a.isMarkReplicated(ctx, fromPeer[len(fromPeer)-1]) {
-		missing = fromPeer
+	if n := len(a.peerIDs); n > 0 && !a.isMarkReplicated(ctx, a.peerIDs[n-1]) {
+		missing = a.peerIDs
 	}
 	for chunk := range slices.Chunk(missing, pageSize) {
 		if _, ok := a.callPeer(ctx, peersync.PullCall{Do: peersync.PullMark, IDs: chunk}); !ok {
@@ -324,6 +390,13 @@ func (a *Answer) release(ctx context.Context) {
 func (n *Node) Serve(ctx context.Context, c peersync.PullCall) (peersync.PullReply, error) {
 	switch c.Do {
 	case peersync.PullHold:
+		if len(c.Rivals) > 0 {
+			ours, err := n.Store.Peek(ctx, c.Owner, "", c.Top)
+			if err != nil {
+				return peersync.PullReply{}, err
+			}
+			c.Top = countOldest(ours, c.Rivals, c.Top)
+		}
 		h, err := n.Store.Hold(ctx, c.Owner, c.Top)
 		return peersync.PullReply{Hold: h.N, Results: h.Results, Last: h.Last}, err
 	case peersync.PullRenew:

@@ -16,13 +16,22 @@ import (
 type fakePeer struct {
 	*Node
 	behind bool
+	name   string
+	isOld  bool // runs release 0.9.0
+	calls  int
 }
+
+func (o *fakePeer) HoldingPeer() string { return o.name }
 
 func (o *fakePeer) Unsynced() string    { return "" }
 func (o *fakePeer) Connected() bool     { return true }
 func (o *fakePeer) MayTakeOver() string { return "" }
 func (o *fakePeer) First() bool         { return true }
 func (o *fakePeer) Pull(ctx context.Context, c peersync.PullCall) (peersync.PullReply, error) {
+	o.calls++
+	if o.isOld {
+		c.Rivals = nil
+	}
 	return o.Serve(ctx, c)
 }
 func (o *fakePeer) HasRow(context.Context, jobs.ID, jobs.LSeq) jobs.Durability {

@@ -17,7 +17,7 @@ import (
 // sent to. A key is the request's Idempotency-Key. The parameter top is the maximum number of results to return.
 // The results are reserved while the response is written, and are then marked as pulled.
 
-// HandOut serves a consuming pull. It returns results not yet pulled: first this node's, then the peer's. Repeating a
+// HandOut serves a consuming pull. It returns the oldest results of both nodes that are not yet pulled. Repeating a
 // key returns the same results at both nodes. See package pull for why no result is lost.
 func (q *Queue) HandOut(ctx context.Context, top int, key string) (web.HandOut, error) {
 	if err := q.pair.CheckWritable(ctx); err != nil {

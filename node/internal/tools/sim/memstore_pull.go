@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"slices"
@@ -29,6 +30,17 @@ func (s *memStore) Hold(_ context.Context, _ string, top int, others ...string) 
 		}
 	}
 	return h, s.checkOpen()
+}
+
+func (s *memStore) Peek(_ context.Context, _, home string, top int) (times []int64, err error) {
+	for _, r := range s.d.results.rows {
+		isPullable := r != nil && !r.job.Pulled && !r.job.Purged
+		if isPullable && r.job.Home == cmp.Or(home, s.name) && !s.holds.Held(r.job.ID) {
+			times = append(times, micros(r.job.DoneAt))
+		}
+	}
+	slices.Sort(times)
+	return times[:min(len(times), top)], s.checkOpen()
 }
 
 func resultOf(r *memRow) jobs.Result {

@@ -45,6 +45,13 @@ func (l pullPeer) MayTakeOver() string { return l.n.eng.MayTakeOver() }
 func (l pullPeer) First() bool         { return l.n.i == 0 }
 func (l pullPeer) Connected() bool     { return l.n.eng.Peer().Session != peersync.SessionDown }
 
+func (l pullPeer) HoldingPeer() string {
+	if !l.Connected() {
+		return ""
+	}
+	return l.n.eng.Peer().Node
+}
+
 // Pull calls the peer. The request or response may be lost, the peer may crash, and a
 // frozen peer executes the call after the caller has timed out.
 func (l pullPeer) Pull(_ context.Context, c peersync.PullCall) (r peersync.PullReply, err error) {
