@@ -78,16 +78,16 @@ func TestFurther_the_holder_passes_the_row(t *testing.T) {
 	}
 }
 
-// A checkpoint that came with the row while a worker held the job may be that
-// worker's, reported to the other node: it is dropped with the worker's own.
+// A checkpoint that came with the row while a worker held the job has an unknown
+// author, so the chain restarts.
 func TestRevoke_what_came_with_the_row(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		run  func(c *chain)
 		want uint64
 	}{
-		{"it has the job", func(c *chain) { c.pass("good", 50); c.lend("bad", 0); c.row(250) }, 50},
-		{"it had the job", func(c *chain) { c.pass("good", 50); l := c.lend("bad", 0); c.row(250); c.HandBack(l.LeaseRef) }, 50},
+		{"it has the job", func(c *chain) { c.pass("good", 50); c.lend("bad", 0); c.row(250) }, 1},
+		{"it had the job", func(c *chain) { c.pass("good", 50); l := c.lend("bad", 0); c.row(250); c.HandBack(l.LeaseRef) }, 1},
 		{"another went on", func(c *chain) { l := c.lend("bad", 50); c.row(150); c.HandBack(l.LeaseRef); c.lend("good", 200) }, 1},
 		{"it came to another", func(c *chain) { c.pass("bad", 50); l := c.lend("good", 60); c.row(150); c.HandBack(l.LeaseRef) }, 1},
 		{"forgotten since", func(c *chain) {
@@ -148,7 +148,7 @@ func TestAdopt_from_where_is_not_known(t *testing.T) {
 	if trail, start := c.Trail(next.LeaseRef, "next"); len(trail) != 1 || !trail[0].Adopted || start != own {
 		t.Errorf("Trail() of the next lease = %+v from %+v", trail, start)
 	}
-	if _, rollbacks := c.Revoke("w"); len(rollbacks) != 1 || rollbacks[0].To.Done != 400 {
-		t.Errorf("without its word the job goes back to %+v, want where it began here", rollbacks)
+	if _, rollbacks := c.Revoke("w"); len(rollbacks) != 1 || rollbacks[0].To.Done != 1 {
+		t.Errorf("without its word the job goes back to %+v, want v1", rollbacks)
 	}
 }

@@ -10,10 +10,9 @@ import (
 // Claim is a segment of a chain that a worker reported to have computed, from
 // the position Start to the position At.
 type Claim struct {
-	Worker       string // "" if the checkpoint was read from the job's row, rather than reported to this node
-	Start, At    jobs.Progress
-	Adopted      bool   // the lease came from Table.Adopt, so the worker may not have begun at Start
-	holderAtRead string // the worker that held the lease when the checkpoint was read from the row
+	Worker    string // "" if the checkpoint was read from the job's row, rather than reported to this node
+	Start, At jobs.Progress
+	Adopted   bool // the lease came from Table.Adopt, so the worker may not have begun at Start
 }
 
 // leaseHistory is the history of a job's earlier leases, nil if there is nothing to
@@ -21,7 +20,7 @@ type Claim struct {
 type leaseHistory struct {
 	trail          []Claim   // the claims that led to the job's start position, oldest first; at most maxTrail
 	droppedWorkers []string  // workers whose older claims were dropped
-	originUnknown  bool      // it is no longer known which worker computed the job's checkpoint
+	originUnknown  bool      // some progress has an unknown author, so any quarantine restarts the chain
 	failedBy       []string  // workers that reported a failure of the job, one element per report
 	stalledBy      string    // the last holder that made no progress
 	stalls         uint32    // how many leases ended without progress
@@ -31,8 +30,8 @@ type leaseHistory struct {
 	blamed         bool      // the latest crash of a holder counts toward failing the job
 	rolledBack     bool      // a checkpoint was untrusted, so the job resumes from an earlier position
 	// peerCheckpoint is the row's checkpoint, if further than the holder's last report. The checkpoint
-	// was reported to the other node, perhaps by the holder. It is therefore dropped if the holder proves
-	// untrustworthy. Since another worker may have reported it, it is not evidence against the holder.
+	// was reported to the other node, perhaps by the holder. Since another worker may have reported it,
+	// it is not evidence against the holder.
 	peerCheckpoint jobs.Progress
 }
 
@@ -62,7 +61,7 @@ func (e *entry) recordClaim() {
 // add appends a claim to the trail, and drops the oldest one if the trail is full.
 func (p *leaseHistory) add(c Claim) {
 	if len(p.trail) == maxTrail {
-		if w := p.trail[0].Worker + p.trail[0].holderAtRead; !slices.Contains(p.droppedWorkers, w) { // one of the two strings is empty
+		if w := p.trail[0].Worker; !slices.Contains(p.droppedWorkers, w) {
 			p.droppedWorkers = append(p.droppedWorkers, w)
 		}
 		p.trail = slices.Delete(p.trail, 0, 1)
@@ -79,10 +78,10 @@ func (e *entry) peerDone() uint64 {
 }
 
 // usePeerCheckpoint makes a job resume from peerCheckpoint, if that is ahead of the last report. It is called
-// after the lease has ended; holder is the worker that held it.
-func (e *entry) usePeerCheckpoint(holder string) {
+// after the lease has ended.
+func (e *entry) usePeerCheckpoint() {
 	if e.peerDone() > 0 {
-		e.leaseHistory.add(Claim{Start: e.start, At: e.leaseHistory.peerCheckpoint, holderAtRead: holder})
+		e.leaseHistory.add(Claim{Start: e.start, At: e.leaseHistory.peerCheckpoint})
 		e.start = e.leaseHistory.peerCheckpoint
 	}
 	if e.leaseHistory != nil {
@@ -214,12 +213,45 @@ func (t *Table) Retries(id jobs.ID) uint32 {
 	return 0
 }
 
+// hasSeen reports whether the table has already accounted for the checkpoint of the job's row.
+func (e *entry) hasSeen(p jobs.Progress) bool {
+	if p.Done <= e.savedDone || p == e.progress {
+		return true
+	}
+	return e.leaseHistory != nil && slices.ContainsFunc(e.leaseHistory.trail, func(c Claim) bool { return c.At == p })
+}
+
+// KnowsAuthors reports whether the table knows every worker that contributed to the checkpoint of a row.
+func (t *Table) KnowsAuthors(j jobs.Job) bool {
+	e := t.entries[j.ID]
+	if e == nil || !e.hasSeen(j.Checkpoint) {
+		return false
+	}
+	return e.leaseHistory == nil || !e.leaseHistory.originUnknown
+}
+
+// HasUnknownAuthor reports whether the trail fails to name the worker of some segment before Start. o may be nil.
+func (o *Origin) HasUnknownAuthor() bool {
+	if o == nil {
+		return false
+	}
+	done := uint64(1)
+	for _, c := range o.Trail {
+		if c.Worker == "" || c.Adopted || c.Start.Done != done {
+			return true
+		}
+		done = c.At.Done
+	}
+	return o.Start.Done != done
+}
+
 // Rollback describes a rolled-back job, for updating the row: the new position, and the number of
 // earlier rollbacks.
 type Rollback struct {
 	ID         jobs.ID
 	V1         jobs.Value
 	Iterations uint64
+	From       uint64 // the iterations done before the rollback
 	To         jobs.Progress
 	Seen       uint32
 }
@@ -240,13 +272,13 @@ func (t *Table) Revoke(worker string) (waiting int, rollbacks []Rollback) {
 }
 
 // RevokeAll ends every lease of the matching workers and undoes their progress on every job: back to
-// the start of their first claim, or to v1 if older claims were dropped. The results are how many jobs
-// are queued again, and the rollbacks to apply to the rows. RevokeAll scans the whole table.
+// the start of their first claim, or to v1 if older claims were dropped or an author is unknown. The results
+// are how many jobs are queued again, and the rollbacks to apply to the rows. RevokeAll scans the whole table.
 func (t *Table) RevokeAll(matches func(worker string) bool) (waiting int, rollbacks []Rollback) {
 	for _, e := range t.entries {
 		at := -1
 		if e.leaseHistory != nil {
-			at = slices.IndexFunc(e.leaseHistory.trail, func(c Claim) bool { return matches(c.Worker + c.holderAtRead) })
+			at = slices.IndexFunc(e.leaseHistory.trail, func(c Claim) bool { return matches(c.Worker) })
 		}
 		holds := e.holder != "" && matches(e.holder)
 		switch {
@@ -269,7 +301,7 @@ func (t *Table) RevokeAll(matches func(worker string) bool) (waiting int, rollba
 
 // recordRollback rolls a job back and returns the rollback for its row.
 func (t *Table) recordRollback(e *entry, trail int, to jobs.Progress) Rollback {
-	b := Rollback{e.id, e.v1, e.iterations, to, e.restarts}
+	b := Rollback{e.id, e.v1, e.iterations, max(t.Done(e.id), e.savedDone), to, e.restarts}
 	e.restarts++
 	t.rollback(e, trail, to)
 	return b

@@ -64,6 +64,7 @@ func TestRevoke(t *testing.T) {
 	} {
 		c := newChain(t, 0)
 		tc.run(c)
+		from := c.Done(c.j.ID)
 		n, rollbacks := c.Revoke("bad")
 		if tc.want == 0 {
 			if n != 0 || len(rollbacks) != 0 || c.Leased() != 1 {
@@ -73,7 +74,7 @@ func TestRevoke(t *testing.T) {
 		}
 		var told []lease.Rollback // the row has to know, if anything was said of it
 		if tc.anew {
-			told = []lease.Rollback{{ID: c.j.ID, V1: c.j.V1, Iterations: 1000, To: c.Work(c.j.ID).Start}}
+			told = []lease.Rollback{{ID: c.j.ID, V1: c.j.V1, Iterations: 1000, From: from, To: c.Work(c.j.ID).Start}}
 		}
 		if n != 1 || !slices.Equal(rollbacks, told) || c.Waiting() != 1 || c.Leased() != 0 || c.LeasesOf("bad")+c.LeasesOf("good") != 0 {
 			t.Errorf("%s: Revoke() = %d, %+v, %d wait, %d are leased; want the job to wait and %+v", tc.name, n, rollbacks, c.Waiting(), c.Leased(), told)
@@ -91,7 +92,7 @@ func TestRestart(t *testing.T) {
 	c := newChain(t, 400)
 	l := c.lend("w", 600)
 	b, ok := c.RollbackToStart(c.j.ID)
-	if want := (lease.Rollback{ID: c.j.ID, V1: c.j.V1, Iterations: 1000, To: jobs.Progress{Done: 1, Value: c.j.V1}}); !ok || b != want {
+	if want := (lease.Rollback{ID: c.j.ID, V1: c.j.V1, Iterations: 1000, From: 600, To: jobs.Progress{Done: 1, Value: c.j.V1}}); !ok || b != want {
 		t.Errorf("Restart() = %+v, %v, want %+v", b, ok, want)
 	}
 	if _, ok := c.RollbackToStart(jobs.ID{9}); ok {

@@ -113,7 +113,7 @@ func (t *Table) Add(j jobs.Job) bool {
 	if j.Restarts > 0 { // a worker may still be computing from before the rollback
 		e.leaseHistory = &leaseHistory{rolledBack: true}
 	}
-	if j.Retries > 0 && j.Checkpoint.Done > 0 {
+	if j.Checkpoint.Done > 0 {
 		e.ensureHistory().originUnknown = true
 	}
 	t.entries[j.ID] = e
@@ -227,6 +227,9 @@ func (t *Table) Adopt(now time.Time, ref jobs.LeaseRef, worker string, ttl time.
 	if e == nil || e.holder != "" || e.leaseHistory != nil && e.leaseHistory.rolledBack || t.shouldAvoid(now, e, worker) {
 		return false
 	}
+	if ref.Fence != e.fence { // the worker does not resume the job's latest lease here
+		e.ensureHistory().originUnknown = true
+	}
 	t.waiting.remove(e)
 	t.assignLease(now, e, worker, ttl, ref.Fence)
 	e.adopted = true
@@ -246,7 +249,11 @@ func (t *Table) ApplyCheckpoint(j jobs.Job) bool {
 	if j.Restarts > e.restarts {
 		e.restarts = j.Restarts
 		t.rollback(e, 0, j.Start())
+		e.leaseHistory.originUnknown = j.Checkpoint.Done > 0
 		return true
+	}
+	if !e.hasSeen(j.Checkpoint) {
+		e.ensureHistory().originUnknown = true
 	}
 	if e.holder == "" && j.Checkpoint.Done > e.start.Done {
 		t.waiting.remove(e)
@@ -390,10 +397,9 @@ func (t *Table) Detach(id jobs.ID) {
 // checkpoint if that is further.
 func (t *Table) releaseAndRequeue(e *entry) {
 	e.recordClaim()
-	holder := e.holder
 	t.release(e)
 	e.start = e.progress
-	e.usePeerCheckpoint(holder)
+	e.usePeerCheckpoint()
 	t.requeue(e)
 }
 

@@ -159,6 +159,7 @@
 //	replica_compare.go         digests for comparing the nodes, and Recount
 //	replica_protocol.go        what the peer's release supports, and what this store needs
 //	replica_quarantine.go      quarantined workers, and values to recompute
+//	replica_sweep.go           drops progress that may be a quarantined worker's
 //
 // [Browser] answers the queries of the dashboard and the command line:
 //

@@ -25,9 +25,8 @@ func (s *JobTable) TakeOver(ctx context.Context, from string, c jobs.Capacity) (
 				break
 			}
 			sum += need
-			updated, _ := old.job.Rehome(s.opt.Node)
-			r := row{job: updated, n: old.n, ext: old.ext}
-			if err := w.jobs.put(old, &r, false); err != nil {
+			updated, err := w.jobs.takeOver(old)
+			if err != nil {
 				return err
 			}
 			taken = append(taken, updated)
@@ -47,18 +46,18 @@ func (s *JobTable) TakeOverJobs(ctx context.Context, ids []jobs.ID, from string)
 	err := s.write(ctx, len(ids), func(w *writer) error {
 		taken = nil
 		for _, id := range ids {
-			r, _, changed, err := w.jobs.change(id, func(j jobs.Job) (jobs.Job, bool) {
-				if j.Ended() || j.Home != from {
-					return j, false
-				}
-				return j.Rehome(s.opt.Node)
-			})
+			old, found, err := w.rows.get(id)
 			if err != nil {
 				return err
 			}
-			if changed {
-				taken = append(taken, r.job)
+			if !found || old.job.Ended() || old.job.Home != from {
+				continue
 			}
+			updated, err := w.jobs.takeOver(old)
+			if err != nil {
+				return err
+			}
+			taken = append(taken, updated)
 		}
 		return nil
 	})
@@ -66,6 +65,16 @@ func (s *JobTable) TakeOverJobs(ctx context.Context, ids []jobs.ID, from string)
 		return nil, err
 	}
 	return taken, nil
+}
+
+// takeOver makes this node the home of a job, and returns the new row.
+func (w *jobWriter) takeOver(old row) (jobs.Job, error) {
+	r := row{n: old.n, ext: old.ext}
+	r.job, _ = old.job.Rehome(w.opt.Node)
+	if err := w.dropUnswept(&old.job, &r); err != nil {
+		return jobs.Job{}, err
+	}
+	return r.job, w.put(old, &r, false)
 }
 
 // TakeOverExcept is TakeOverJobs for up to n jobs that are not in except, in the order of TakeOver.

@@ -15,7 +15,7 @@ import (
 //     worker gets the job.
 //   - A late ticket only delivers an output. Its attempt was ended by the node, or its job has ended.
 //   - A void ticket does nothing. Its worker has released the lease, or its job was cancelled or purged, or has
-//     another action now.
+//     another action now. In a partition, the other node may not know that, and still accept an output.
 
 // leasedJob is the job that a current or late ticket refers to.
 type leasedJob struct {

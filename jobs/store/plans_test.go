@@ -73,6 +73,7 @@ func TestPlans(t *testing.T) {
 		"oldest_raised":     {oldestRaisedSQL, "SEARCH jobs USING INDEX jobs_raised (gc_after>?)"},
 
 		"doubts":          {doubtsSQL, "SCAN doubts USING COVERING INDEX doubts_next"},
+		"checkpointed":    {checkpointedSQL, "SEARCH jobs USING INDEX jobs_open (home=?)"},
 		"save_doubt":      {saveDoubtSQL, ""},
 		"drop_doubt":      {dropDoubtSQL, "SEARCH doubts USING PRIMARY KEY (id=?)"},
 		"drop_quarantine": {dropQuarantineSQL, "SEARCH quarantines USING PRIMARY KEY (worker=? AND inside=?)"},

@@ -89,8 +89,10 @@ func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
 		held[q.Subject] = q
 	}
 	changed := map[jobs.Subject]bool{}
+	isNew := false
 	for _, q := range rows {
 		if m := jobs.MergeQuarantines(held[q.Subject], q); m != held[q.Subject] {
+			isNew = isNew || IsNewQuarantine(held[q.Subject], m)
 			held[q.Subject], changed[q.Subject] = m, true
 		}
 	}
@@ -113,7 +115,19 @@ func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
 			return err
 		}
 	}
+	if isNew {
+		return w.setSweepStage(SweepLocal)
+	}
 	return nil
+}
+
+// IsNewQuarantine reports whether a worker was quarantined between two versions of its row, even if that has been
+// lifted since.
+func IsNewQuarantine(was, now jobs.Quarantine) bool {
+	if now.Barred && !was.Barred {
+		return true
+	}
+	return now.Turn > was.Turn+1
 }
 
 // Quarantines returns all rows, including lifted quarantines.

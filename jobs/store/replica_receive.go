@@ -225,6 +225,12 @@ func (w *mergeWriter) receiveHashJobs(rows []jobs.Row, boot jobs.ID, floor time.
 			fresh = fresh[:0]
 		}
 		old, known := w.rows.cache[in.Job.ID]
+		if !known && in.Job.Checkpoint.Done > 0 { // such a job is rarely new, and dropUnswept needs the stored row
+			var err error
+			if old, known, err = w.rows.get(in.Job.ID); err != nil {
+				return err
+			}
+		}
 		if known {
 			if err := w.mergeRow(old, *in, boot, floor); err != nil {
 				return err
@@ -266,6 +272,11 @@ func (w *mergeWriter) receiveHashJobs(rows []jobs.Row, boot jobs.ID, floor time.
 func (w *mergeWriter) insertReceived(fresh []row, received []jobs.Row, boot jobs.ID, floor time.Time) error {
 	if len(fresh) == 0 {
 		return nil
+	}
+	for i := range fresh {
+		if err := w.jobs.dropUnswept(&jobs.Job{}, &fresh[i]); err != nil {
+			return err
+		}
 	}
 	known, err := w.rows.insertHashRows(fresh)
 	if err != nil {
@@ -320,6 +331,9 @@ func (w *mergeWriter) applyArrival(old row, in jobs.Row, a jobs.Arrival, boot jo
 	r := row{job: a.Row.Job, n: old.n, ext: a.Row.Ext}
 	if a.Echo {
 		r.via = boot
+	}
+	if err := w.jobs.dropUnswept(&old.job, &r); err != nil {
+		return err
 	}
 	return w.jobs.put(old, &r, copied)
 }

@@ -33,6 +33,7 @@
 //	remote.go    handles reports for leases that this node does not know, and limits the number of workers
 //	losses.go    stores expired leases, which can fail a job
 //	rollback.go  discards the progress that a faulty worker has reported
+//	sweep.go     restarts the chains with an unknown author after a quarantine
 //	pause.go     stops leasing while an operator has paused the queue
 //	backlog.go   reports the demand to the fleet's scheduler, and passes its orders to workers
 //

@@ -156,6 +156,10 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 	defer q.mu.Unlock()
 	// The jobs may not be in the table yet.
 	q.wakeWorkers(q.finishRead(r, ours))
+	// The lease may have begun at a quarantined worker's progress.
+	if q.verifier.IsSweeping() {
+		return peerJobs, nil
+	}
 	for i := range ours {
 		q.table.Adopt(q.now(), batch[index[ours[i].ID]].LeaseRef, w.Key(), ttlOf(w))
 	}

@@ -113,7 +113,7 @@ func (q *Queue) resolveReports(r *reportBatch, effects []store.Effect) (needsRec
 		case e.Job.Ended():
 			if e.Changed && e.Job.Rank == jobs.Completed {
 				done++
-				needsRecompute = q.verifier.Completed(r.worker, report.ID, report.Progress.Value, a.Origin) || needsRecompute
+				needsRecompute = q.verifier.Completed(r.worker, &effects[n].Job, a.Origin) || needsRecompute
 				q.meter.iterations.Add(e.Job.Iterations - max(a.Done, 1))
 			}
 		case report.Kind == jobs.ReportHandBack, report.Kind == jobs.ReportFailure:

@@ -27,11 +27,11 @@ func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.
 			}
 		}
 	}
-	lastQuarantine := q.verifier.LastQuarantine()
+	predatesQuarantine := q.verifier.PredatesQuarantine()
 	return q.commit.Update(ctx, ids, ack, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
 		j, opened := j.Retry(at())
 		// A quarantined worker may have reported the checkpoint.
-		if opened && j.Checkpoint.Done > 0 && !j.CreatedAt.After(lastQuarantine) {
+		if opened && j.Checkpoint.Done > 0 && predatesQuarantine(j) {
 			j, _ = j.Distrust()
 		}
 		return j, opened

@@ -85,12 +85,15 @@ func (q *Queue) saveRollbacks(ctx context.Context) error {
 		return nil
 	}
 	facts := make([]store.Fact, len(unsaved))
+	var discarded jobs.Work
 	for i, b := range unsaved {
+		discarded = discarded.Add(b.From - b.To.Done)
 		facts[i] = store.Fact{ID: b.ID, Apply: b.apply}
 	}
 	if _, err := q.store.JobTable.Record(ctx, facts); err != nil {
 		return fmt.Errorf("roll back %d jobs: %w", len(unsaved), err)
 	}
+	q.log.Warn("progress discarded: a faulty worker may have computed it", "jobs", len(unsaved), "iterations", discarded.Clamp())
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.rollbacks = q.rollbacks[len(unsaved):]

@@ -40,6 +40,7 @@ func (a *verifiedQueue) open(rate float64) {
 			}
 		}
 		cfg.AuditRate, cfg.Log = rate, slog.New(slog.NewTextHandler(&a.logs, nil))
+		o.Log = cfg.Log
 	})
 	take(a.t, a.Queue, 1) // fills the window for the first time
 }

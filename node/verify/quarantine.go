@@ -34,6 +34,7 @@ type durable struct {
 	lifted  chan struct{}                    // closed when a quarantine is lifted
 	unsaved map[jobs.Subject]struct{}        // keys of rows to write
 	marks   map[jobs.ID]mark
+	sweeps  sweeps
 }
 
 // mark is an unsaved change to the stored list of jobs to recompute.
@@ -72,12 +73,12 @@ func (v *Verifier) unmark(id jobs.ID) {
 	}
 }
 
-// Save commits the unsaved changes. After an error, the next call retries.
+// Save commits the unsaved changes, and sweeps after a new quarantine. After an error, the next call retries.
 func (v *Verifier) Save(ctx context.Context) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
 	v.mu.Lock()
-	unsaved, marks := v.unsaved, v.marks
+	unsaved, marks, sweeps := v.unsaved, v.marks, v.sweeps
 	var d store.Distrust
 	if len(unsaved)+len(marks) > 0 {
 		v.unsaved, v.marks = map[jobs.Subject]struct{}{}, map[jobs.ID]mark{}
@@ -97,7 +98,7 @@ func (v *Verifier) Save(ctx context.Context) error {
 	v.mu.Unlock()
 	err := v.replica.Distrust(ctx, d)
 	if err == nil {
-		return nil
+		return v.sweep(ctx, sweeps)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -117,7 +118,6 @@ func (v *Verifier) Restore(ctx context.Context) error {
 		return err
 	}
 	v.mu.Lock()
-	defer v.mu.Unlock()
 	for _, q := range rows {
 		v.rows[q.Subject], v.list = q, nil
 		if q.Barred && q.Subject == (jobs.Subject{Worker: v.node, Inside: true}) {
@@ -126,7 +126,8 @@ func (v *Verifier) Restore(ctx context.Context) error {
 	}
 	v.moreInStore = true
 	v.signal()
-	return nil
+	v.mu.Unlock()
+	return v.resumeSweep(ctx)
 }
 
 // load queues a page of the stored jobs to recompute, skipping jobs already in memory.
@@ -178,18 +179,6 @@ func (v *Verifier) QuarantineReason(w jobs.Worker) string {
 	return cmp.Or(q.Reason, "quarantined by "+q.By)
 }
 
-// LastQuarantine returns when a quarantine was last added or lifted, or the zero time.
-func (v *Verifier) LastQuarantine() (last time.Time) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, q := range v.rows {
-		if q.Since.After(last) {
-			last = q.Since
-		}
-	}
-	return last
-}
-
 // quarantine revokes a worker's leases, rolls its jobs back to progress reported by other workers,
 // and queues its recent results for recomputation. change holds the reason.
 func (v *Verifier) quarantine(key string, change jobs.Quarantine) {
@@ -218,10 +207,11 @@ func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, re
 		}
 		v.rows[q.Subject], v.list = now, nil
 		changed = append(changed, now)
-		switch {
-		case now.Barred && !was.Barred:
+		if store.IsNewQuarantine(was, now) {
 			quarantined = append(quarantined, q.Subject)
-		case was.Barred && !now.Barred: // treat the worker as new, so that its first reports are checked
+			v.sweeps.learned++
+		}
+		if was.Barred && !now.Barred { // treat the worker as new, so that its first reports are checked
 			maps.DeleteFunc(v.workers, func(key string, _ *workerRecord) bool { return jobs.SubjectOf(key) == q.Subject })
 			close(v.lifted)
 			v.lifted = make(chan struct{})
@@ -245,6 +235,7 @@ func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, re
 	for _, q := range changed { // after revoke, so that Save commits the rows together with the marks
 		v.unsaved[q.Subject] = struct{}{}
 	}
+	v.sweeps.revoked += len(quarantined)
 	return changed, requeued
 }
 
@@ -338,16 +329,30 @@ func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason s
 	case len(rows) == 0:
 		return jobs.Errorf(jobs.CodeNotFound, "worker %s is not quarantined", worker)
 	}
-	if err := v.replica.Distrust(ctx, store.Distrust{Quarantines: rows}); err != nil { // commit first, so that an error changes nothing
+	requeued, err := v.commitAndMerge(ctx, rows)
+	if err != nil {
 		return err
 	}
-	_, requeued := v.Merge(rows...)
+	if err := v.Save(ctx); err != nil {
+		v.log.Warn("cannot discard the progress of quarantined workers; will retry", "err", err)
+	}
 	if barred {
 		v.log.Warn("worker quarantined by an operator: it gets no more leases from either node", "worker", worker, "by", by, "reason", reason, "jobs", requeued)
 	} else {
 		v.log.Warn("quarantine lifted by an operator: the worker gets leases again, and its first reports are checked", "worker", worker, "by", by, "reason", reason)
 	}
 	return nil
+}
+
+// commitAndMerge commits rows before it enforces them, so that an error changes nothing.
+func (v *Verifier) commitAndMerge(ctx context.Context, rows []jobs.Quarantine) (requeued int, err error) {
+	v.saveMu.Lock()
+	defer v.saveMu.Unlock()
+	if err := v.replica.Distrust(ctx, store.Distrust{Quarantines: rows}); err != nil {
+		return 0, err
+	}
+	_, requeued = v.Merge(rows...)
+	return requeued, nil
 }
 
 func quarantineStatus(q jobs.Quarantine) api.Quarantine {

@@ -59,7 +59,7 @@ type Verifier struct {
 	exec      *hashchain.Executor[*check] // used by Check only
 	toConfirm []*check                    // checks waiting for the reference computation; used by Check only
 
-	saveMu sync.Mutex // serializes Save
+	saveMu sync.Mutex // serializes the commits of quarantines and of sweeps
 
 	mu           sync.Mutex // guards the rest
 	rand         *rand.Rand
@@ -106,6 +106,8 @@ type Host interface {
 	// of requeued jobs. locked is called under the queue's mutex, before any of the jobs can be leased
 	// again.
 	Revoke(match func(worker string) bool, locked func()) int
+	// Sweep commits the rollbacks of Revoke, and restarts the matching stored chains whose author is unknown.
+	Sweep(ctx context.Context, match func(jobs.Job) bool) error
 }
 
 // Peer is the other node. It is implemented by *peersync.Engine.

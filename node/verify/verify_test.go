@@ -21,11 +21,12 @@ type fakeHost struct {
 	revoked    []string // among the workers of these tests
 }
 
-func (h *fakeHost) Rollbacks(jobs.ID) (uint32, bool)               { return 0, true }
-func (h *fakeHost) Rollback(_ context.Context, id jobs.ID)         { h.rolledBack = append(h.rolledBack, id) }
-func (h *fakeHost) Paired() bool                                   { return false }
-func (h *fakeHost) Peer() peersync.Peer                            { return peersync.Peer{} }
-func (h *fakeHost) ShareQuarantines(context.Context) (bool, error) { return true, nil }
+func (h *fakeHost) Rollbacks(jobs.ID) (uint32, bool)                 { return 0, true }
+func (h *fakeHost) Rollback(_ context.Context, id jobs.ID)           { h.rolledBack = append(h.rolledBack, id) }
+func (h *fakeHost) Sweep(context.Context, func(jobs.Job) bool) error { return nil }
+func (h *fakeHost) Paired() bool                                     { return false }
+func (h *fakeHost) Peer() peersync.Peer                              { return peersync.Peer{} }
+func (h *fakeHost) ShareQuarantines(context.Context) (bool, error)   { return true, nil }
 func (h *fakeHost) Revoke(match func(worker string) bool, locked func()) int {
 	for _, w := range []string{"a", "w/1"} {
 		if match(w) {
@@ -135,8 +136,8 @@ func TestVerifier_memoryIsBounded(t *testing.T) {
 		v.Dispute(id, make([]claim, 2*maxClaims)...)
 		v.Dispute(id, make([]claim, 2*maxClaims)...)
 		v.addAlarm(id, "x")
-		v.Completed(string(rune('a'+n%1000)), id, jobs.Value{}, nil)
-		v.Completed("one", id, jobs.Value{}, nil)
+		v.Completed(string(rune('a'+n%1000)), &jobs.Job{ID: id}, nil)
+		v.Completed("one", &jobs.Job{ID: id}, nil)
 		v.quarantine(string(rune('a'+n%3000))+"/1", jobs.Quarantine{ID: id, Reason: "x"})
 	}
 	st := v.Status()

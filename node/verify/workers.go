@@ -61,12 +61,13 @@ func (v *Verifier) worker(worker string) *workerRecord {
 }
 
 // Completed records that a worker's value was accepted as a job's result. It returns true if a
-// contributing worker was quarantined during the commit. The job is then queued for recomputation,
+// quarantined worker may have contributed. The job is then queued for recomputation,
 // and the caller must call Save.
-func (v *Verifier) Completed(worker string, id jobs.ID, value jobs.Value, from *lease.Origin) (needsRecheck bool) {
+func (v *Verifier) Completed(worker string, j *jobs.Job, from *lease.Origin) (needsRecheck bool) {
+	id, value := j.ID, j.Result
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if hasContributed(worker, from, func(key string) bool { return v.rows[jobs.SubjectOf(key)].Barred }) {
+	if hasContributed(worker, from, func(key string) bool { return v.rows[jobs.SubjectOf(key)].Barred }) || v.hasMissedSweep(j, from) {
 		v.queueSuspect(id, true)
 		needsRecheck = true
 	}
@@ -82,6 +83,14 @@ func (v *Verifier) Completed(worker string, id jobs.ID, value jobs.Value, from *
 		v.queueSuspect(id, false)
 	}
 	return needsRecheck
+}
+
+// hasMissedSweep reports whether a job's value may build on progress that a sweep discards. The caller holds mu.
+func (v *Verifier) hasMissedSweep(j *jobs.Job, from *lease.Origin) bool {
+	if from != nil && from.Start.Done == 0 { // the lease is not from this table, so no rollback has ended it
+		return j.Restarts > 0 || v.sweeps.confirmed < v.sweeps.learned
+	}
+	return v.sweeps.swept < v.sweeps.learned && from.HasUnknownAuthor()
 }
 
 // hasContributed reports whether a matching worker reported the value or the progress it builds on.
@@ -181,12 +190,12 @@ func (v *Verifier) handleWrongClaim(c *check, s claim) {
 	v.quarantine(s.worker, q)
 }
 
-// queueResultsOf queues the recent results to which matching workers contributed. Each worker's
+// queueResultsOf queues the recent results to which matching workers may have contributed. Each worker's
 // newest result is checked first. The caller holds mu.
 func (v *Verifier) queueResultsOf(match func(worker string) bool) {
 	for key, r := range v.workers {
 		for i := range r.results { // oldest first: suspects are taken from the end
-			if res := &r.results[(r.next+i)%len(r.results)]; hasContributed(key, res.from, match) {
+			if res := &r.results[(r.next+i)%len(r.results)]; hasContributed(key, res.from, match) || res.from.HasUnknownAuthor() {
 				v.queueSuspect(res.id, true)
 			}
 		}
