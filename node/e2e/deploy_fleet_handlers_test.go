@@ -91,8 +91,6 @@ func TestFleet_bothNodesSendEqualLaunchRequests(t *testing.T) {
 		t.Run(tc.name+"_beside_"+tc.commit, func(t *testing.T) {
 			a, b := launchRequests(t, map[string]string{"a": buildCommit(t, tc.commit)}, tc.flags...)
 			sum := regexp.MustCompile(`sum='[0-9a-f]{64}'`) // each node serves its own binary
-			// The user of handlers is the only addition to the script since these releases.
-			b = regexp.MustCompile(`\n#.*\n.*systemd-sysusers.*\n`).ReplaceAllString(b, "")
 			if sum.ReplaceAllString(a, "") != sum.ReplaceAllString(b, "") {
 				t.Errorf("node a sent\n%s\nnode b sent\n%s", a, b)
 			}

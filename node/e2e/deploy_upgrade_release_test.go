@@ -24,10 +24,13 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "35f7402f"
+const lastRelease = "907c9abd"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 const releaseWithSchema9 = "26caa0c4"
+
+// releaseWithoutEarlyDeletion is the last release without --min-retention.
+const releaseWithoutEarlyDeletion = "35f7402f"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -88,6 +91,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{releaseWithSchema9, schema9Features, nil},
 		{releaseWithoutHeaders, schema10Features, []string{"--keep-inputs"}},
 		{releaseWithoutFairKinds, releaseFeatures, []string{"--keep-inputs"}},
+		{releaseWithoutEarlyDeletion, releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.commit, func(t *testing.T) {
 			t.Parallel()

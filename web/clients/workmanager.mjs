@@ -4142,4 +4142,4 @@ function quotePattern([opening, closing]) {
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.9.0";
+export const VERSION = "0.10.0";
