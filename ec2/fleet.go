@@ -96,6 +96,25 @@ type Worker struct {
 	SeenAt   time.Time
 }
 
+// Merge combines two entries of one instance, which come from two nodes or from a restarted worker. It keeps the
+// entry that was seen last, and adds the other entry's leases to it.
+func (w Worker) Merge(other Worker) Worker {
+	if other.SeenAt.After(w.SeenAt) {
+		w, other = other, w
+	}
+	w.Leases += other.Leases
+	w.Remaining += other.Remaining
+	w.Leased = w.Leased || other.Leased
+	if w.Rate == 0 {
+		w.Rate = other.Rate
+	}
+	isEarlier := !other.LeasedAt.IsZero() && other.LeasedAt.Before(w.LeasedAt)
+	if isEarlier || w.LeasedAt.IsZero() {
+		w.LeasedAt = other.LeasedAt
+	}
+	return w
+}
+
 // Demand describes the work in both nodes' queues, and the workers that report to the nodes.
 type Demand struct {
 	// Open counts the open hash jobs by their remaining iterations.
@@ -103,7 +122,7 @@ type Demand struct {
 	Queued int64 // number of queued hash jobs
 	// Arrived is the sum of the iterations of all jobs ever enqueued.
 	Arrived jobs.Work
-	// Workers are the workers that report to either node.
+	// Workers are the workers that report to this node, with their leases here.
 	Workers []Worker
 	// Quarantined maps each instance whose worker is quarantined to the reason.
 	Quarantined map[string]string

@@ -76,10 +76,11 @@ func TestFleet_showsTheNewestReportOfAWorker(t *testing.T) {
 	a, b, tick := pairOf(w)
 	w.wanted = 1
 	tick(20)
+	const atPeer = 16 // leases
 	for _, s := range []*ec2.Scheduler{a, b} {
 		before := s.Fleet(w.now).Machines[0]
 		report := ec2.Worker{Instance: before.ID, Leases: before.Leases + 3, SeenAt: w.now}
-		if got := s.Fleet(w.now, report).Machines[0]; got.Leases != report.Leases || got.Phase != "working" {
+		if got := s.Fleet(w.now, report).Machines[0]; got.Leases != report.Leases+atPeer || got.Phase != "working" {
 			t.Errorf("with a newer report: %+v", got)
 		}
 		report.SeenAt = before.SeenAt.Add(-1)

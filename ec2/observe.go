@@ -109,14 +109,8 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, isComplete bool, d D
 			m.drainAt = now
 		}
 	}
-	reported := maps.Clone(s.peer.workers)
-	for _, w := range d.Workers {
-		if other, both := reported[w.Instance]; !both || w.SeenAt.After(other.SeenAt) {
-			reported[w.Instance] = w
-		}
-	}
 	live := s.foreignWorkers(now)
-	for id, w := range reported {
+	for id, w := range s.pairWorkers(d.Workers) {
 		m := s.machines[id]
 		if m == nil {
 			continue
@@ -164,6 +158,21 @@ func (s *Scheduler) observe(now time.Time, seen []Instance, isComplete bool, d D
 	s.dropOldOrders(now)
 	maps.DeleteFunc(s.peer.workers, func(_ string, w Worker) bool { return now.Sub(w.SeenAt) > machineRetention })
 	s.counts.lastHour = slices.DeleteFunc(s.counts.lastHour, func(at time.Time) bool { return now.Sub(at) >= time.Hour })
+}
+
+// pairWorkers merges this node's workers with the peer's, by instance. The leases at a silent peer soon stop counting,
+// because this node takes them over.
+func (s *Scheduler) pairWorkers(local []Worker) map[string]Worker {
+	all := maps.Clone(s.peer.workers)
+	for _, w := range local {
+		other, isAtPeer := all[w.Instance]
+		isStillReported := isAtPeer && !other.SeenAt.Before(s.peer.receivedAt)
+		if isStillReported && w.SeenAt.Sub(other.SeenAt) <= leaseReportTTL {
+			w = w.Merge(other)
+		}
+		all[w.Instance] = w
+	}
+	return all
 }
 
 // launchTime converts a launch time to this node's clock, which may be an hour off the

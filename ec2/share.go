@@ -75,8 +75,9 @@ func parseWorker(now time.Time, text string) (Worker, error) {
 	if _, err := fmt.Sscanf(text, "%s %d %g %d %d", &w.Instance, &w.Lanes, &w.Rate, &w.Leases, &leased); err != nil {
 		return w, fmt.Errorf("read worker %.100q: %w", text, err)
 	}
-	if w.Leased = leased >= 0; w.Leased {
-		w.LeasedAt = now.Add(-time.Duration(min(leased, maxSeconds)) * time.Second)
+	w.Leased = leased >= 0
+	if w.Leased && leased < maxSeconds { // a larger age stands for an unknown time
+		w.LeasedAt = now.Add(-time.Duration(leased) * time.Second)
 	}
 	return w, nil
 }
@@ -119,8 +120,8 @@ func (s sharedState) orders() Orders {
 	return o
 }
 
-// Share returns the encoded state to send to the other node's scheduler, at most 8 KiB.
-func (s *Scheduler) Share(now time.Time) []byte {
+// Share returns the encoded state to send to the other node's scheduler, at most 8 KiB. current is as in Fleet.
+func (s *Scheduler) Share(now time.Time, current ...Worker) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := sharedState{Pauses: s.paused.toggles, Handlers: s.cfg.Runs.Handlers(), Versions: maps.Clone(s.versions), Readiness: s.readiness()}
@@ -130,7 +131,7 @@ func (s *Scheduler) Share(now time.Time) []byte {
 	s.shareRollouts(now, &out)
 	// unlisted has the workers on machines that this node does not see, but the peer may.
 	var unlisted []string
-	for _, w := range s.localWorkers {
+	for _, w := range s.newestLocal(current) {
 		m := s.machines[w.Instance]
 		switch {
 		case now.Sub(w.SeenAt) >= peerReportTTL || m != nil && m.isDead():

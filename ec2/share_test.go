@@ -206,3 +206,50 @@ func TestFleet_of_a_dead_node(t *testing.T) {
 		}
 	}
 }
+
+func TestFleet_addsTheLeasesOfBothNodes(t *testing.T) {
+	w := newWorld(t, 1, ec2test.Options{})
+	a, b, tick := pairOf(w)
+	w.wanted = 1
+	tick(20)
+	for _, id := range []string{a.Fleet(w.now).Machines[0].ID, ec2.ProcessPrefix + "unlisted"} {
+		for _, c := range []struct {
+			here, there, want int
+			silence           time.Duration // of the peer
+		}{{3, 0, 3, 0}, {0, 4, 4, time.Second}, {3, 4, 7, time.Second}, {7, 4, 7, 10 * time.Second}} {
+			for s, peer := range map[*ec2.Scheduler]*ec2.Scheduler{a: b, b: a} {
+				report := ec2.Worker{Instance: id, Lanes: 8, Rate: 1e6, Leases: c.there, SeenAt: w.now}
+				if err := s.Receive(w.now, peer.Share(w.now, report)); err != nil {
+					t.Fatal(err)
+				}
+				report.Leases, report.SeenAt = c.here, w.now.Add(c.silence)
+				all := s.Fleet(report.SeenAt, report).Machines
+				got := all[slices.IndexFunc(all, func(m ec2.FleetMachine) bool { return m.ID == id })]
+				if got.Leases != c.want || got.Phase != "working" || got.Lanes != 8 || got.Rate != 1e6 {
+					t.Errorf("%+v: %+v", c, got)
+				}
+			}
+		}
+	}
+}
+
+func TestStep_workerWithLeasesOnlyAtThePeerIsNotIdle(t *testing.T) {
+	w := newWorld(t, 1, ec2test.Options{})
+	a, b, tick := pairOf(w)
+	w.wanted = 1
+	tick(20)
+	id := a.Fleet(w.now).Machines[0].ID
+	w.wanted = 0
+	for _, leases := range []int{4, 0} {
+		shared := b.Share(w.now, ec2.Worker{Instance: id, Lanes: 16, Leases: leases, SeenAt: w.now})
+		if err := a.Receive(w.now.Add(-time.Second), shared); err != nil {
+			t.Fatal(err)
+		}
+		if err := a.Step(t.Context(), w.now); err != nil {
+			t.Fatal(err)
+		}
+		if _, isIdle := w.orders["a"].Idle[id]; isIdle != (leases == 0) {
+			t.Errorf("with %d leases at the peer, the orders are %+v", leases, w.orders["a"])
+		}
+	}
+}

@@ -116,11 +116,12 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 	f.ByFreePlan = f.Paused == freePlanPause
 	f.Blocked = strings.HasPrefix(f.Paused, blockedPrefix)
 	f.Unverified = f.Paused == unverifiedPause
+	reports := s.pairWorkers(s.newestLocal(current))
 	for _, m := range s.machines {
 		if m.isDead() || !now.Before(m.presumedAliveUntil) {
 			continue
 		}
-		m = m.withNewestReport(current)
+		m = m.withNewestReport(reports)
 		x := FleetMachine{Instance: m.Instance, Phase: m.phase(now), Price: m.price, Versions: m.handlers.versions}
 		if m.worker != nil {
 			x.Worker = *m.worker
@@ -136,7 +137,7 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 		}
 	}
 	for _, w := range s.unlistedWorkers(now) {
-		m := s.unlistedMachine(now, w).withNewestReport(current)
+		m := s.unlistedMachine(now, w).withNewestReport(reports)
 		isSame := func(other Worker) bool { return other.Instance == m.ID }
 		hasLeft := slices.ContainsFunc(s.localWorkers, isSame) && !slices.ContainsFunc(current, isSame)
 		if hasLeft && !m.drainAt.IsZero() {
@@ -151,14 +152,27 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 	return f
 }
 
-// withNewestReport returns a copy of m with its worker's entry in reports, unless m has a newer one.
-func (m *machine) withNewestReport(reports []Worker) *machine {
-	updated := *m
-	for _, w := range reports {
-		isOlder := m.worker != nil && w.SeenAt.Before(m.worker.SeenAt)
-		if w.Instance == m.ID && !isOlder {
-			updated.worker = &w
+// newestLocal returns this node's workers as of the last decision, updated with the reports in current that are not older.
+func (s *Scheduler) newestLocal(current []Worker) []Worker {
+	all := slices.Clone(s.localWorkers)
+	for _, w := range current {
+		i := slices.IndexFunc(all, func(x Worker) bool { return x.Instance == w.Instance })
+		if i < 0 {
+			all = append(all, w)
+		} else if !w.SeenAt.Before(all[i].SeenAt) {
+			all[i] = w
 		}
+	}
+	return all
+}
+
+// withNewestReport returns a copy of m with its worker's entry in reports, unless m has a newer one or is quarantined.
+func (m *machine) withNewestReport(reports map[string]Worker) *machine {
+	updated := *m
+	w, ok := reports[m.ID]
+	isOlder := m.worker != nil && w.SeenAt.Before(m.worker.SeenAt)
+	if ok && !isOlder && m.quarantined == "" {
+		updated.worker = &w
 	}
 	return &updated
 }
@@ -172,8 +186,9 @@ func (s *Scheduler) unlistedWorkers(now time.Time) []Worker {
 			out = append(out, w)
 		}
 	}
+	merged := s.pairWorkers(s.localWorkers)
 	for _, w := range s.localWorkers {
-		add(w)
+		add(merged[w.Instance])
 	}
 	for _, w := range s.peer.workers {
 		if !w.SeenAt.Before(s.peer.receivedAt) { // the peer still reports it

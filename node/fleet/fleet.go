@@ -208,7 +208,7 @@ func (m *Manager) syncLoop(ctx context.Context, s *ec2.Scheduler) error {
 	tick := time.NewTicker(fleetShareInterval)
 	defer tick.Stop()
 	for {
-		m.syncPeer(s)
+		m.syncPeer(ctx, s)
 		if c, ok := m.Cloud.(*processCloud); ok {
 			c.rotateLog()
 		}
@@ -221,7 +221,7 @@ func (m *Manager) syncLoop(ctx context.Context, s *ec2.Scheduler) error {
 	}
 }
 
-func (m *Manager) syncPeer(s *ec2.Scheduler) {
+func (m *Manager) syncPeer(ctx context.Context, s *ec2.Scheduler) {
 	now := m.Now()
 	if p := m.Pair.Peer(); m.Pair.Paired() {
 		if p.LoadFresh && !p.FleetAt.Equal(m.receivedAt) && len(p.Load.Fleet) > 0 {
@@ -230,7 +230,8 @@ func (m *Manager) syncPeer(s *ec2.Scheduler) {
 			}
 		}
 		m.receivedAt = p.FleetAt
-		b := s.Share(now)
+		demand, _ := m.Backlog.Demand(ctx) // from memory; after an error, the last reports are shared
+		b := s.Share(now, demand.Workers...)
 		m.sharedState.Store(&b)
 		if hasNoFleet := p.LoadFresh && p.FleetAt.IsZero() && now.Sub(p.Since) > fleetRetry; hasNoFleet && !m.warned {
 			m.Log.Warn("the peer has no fleet: set the same --fleet on both nodes; until then surplus workers are not drained", "peer", p.Node)

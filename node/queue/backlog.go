@@ -68,22 +68,9 @@ func (q *Queue) Demand(context.Context) (ec2.Demand, error) {
 			d.Workers = append(d.Workers, w)
 			continue
 		}
-		d.Workers[i] = mergeRestarted(d.Workers[i], w) // the instance's worker was restarted
+		d.Workers[i] = d.Workers[i].Merge(w) // the instance's worker was restarted
 	}
 	return d, nil
-}
-
-// mergeRestarted merges the entries of one instance whose worker was restarted. It keeps the
-// entry that was seen last, and adds the other entry's leases to it.
-func mergeRestarted(a, b ec2.Worker) ec2.Worker {
-	if b.SeenAt.After(a.SeenAt) {
-		a, b = b, a
-	}
-	a.Leases, a.Remaining, a.Leased = a.Leases+b.Leases, a.Remaining+b.Remaining, a.Leased || b.Leased
-	if a.LeasedAt.IsZero() || !b.LeasedAt.IsZero() && b.LeasedAt.Before(a.LeasedAt) {
-		a.LeasedAt = b.LeasedAt
-	}
-	return a
 }
 
 // Order replaces the orders for workers. Long-polling workers get the orders at once. See
