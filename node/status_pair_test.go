@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"testing"
 	"time"
 
@@ -83,5 +84,68 @@ func TestStatus_showsTheStateThroughAFailureAndARestart(t *testing.T) {
 		if w.Code != want {
 			t.Errorf("GET %s: %d %s, want %d", path, w.Code, w.Body, want)
 		}
+	}
+}
+
+func TestStatus_bothNodesShowTheSameWorkersAndPositions(t *testing.T) {
+	d := newNodePair(t, false, nil)
+	nodes := []*testNode{d.a, d.b}
+	shared := jobs.Worker{Name: "shared", Instance: "1", Cores: 1, Rate: 1e6}
+	single := jobs.Worker{Name: "single", Instance: "1", Cores: 1, Rate: 2e6}
+	var renewals []func()
+	lease := func(n *testNode, w jobs.Worker) {
+		d.enqueue(n, 1, 900, jobs.AckDefault)
+		d.until("a lease", func() bool {
+			l, ok := jobstest.LeaseTo(t, n.queue, w)
+			if ok {
+				renewals = append(renewals, func() { jobstest.Says(t, n.queue, w, l, jobs.ReportProgress, 2, jobs.Value{2}) })
+			}
+			return ok
+		})
+	}
+	lease(d.a, shared)
+	lease(d.b, shared)
+	lease(d.b, single)
+	var waiting []jobs.ID
+	for _, n := range []*testNode{d.b, d.a, d.b} {
+		waiting = append(waiting, d.enqueue(n, 3, 900, jobs.AckDefault)...)
+	}
+	waiting = slices.Concat(jobstest.Enqueue(t, d.a.queue, 1, 9), waiting)
+	oldest := d.view(d.b, waiting[1]).CreatedAt
+	until := func(what string, ok func(n *testNode, st api.Status) bool) {
+		t.Helper()
+		for _, n := range nodes {
+			d.until(what+" at "+n.cfg.Name, func() bool {
+				for _, renew := range renewals {
+					renew()
+				}
+				return ok(n, jobstest.Must(n.status.Status(t.Context())))
+			})
+		}
+	}
+	until("each worker once, with all its leases", func(_ *testNode, st api.Status) bool {
+		for i := range st.WorkerList {
+			st.WorkerList[i].SeenAt = time.Time{}
+		}
+		return st.Workers == 2 && st.LaneRate == 1.5e6 && slices.Equal(st.WorkerList, []api.WorkerStatus{
+			{Name: "shared", Instance: "1", Cores: 1, Rate: 1e6, Leases: 2},
+			{Name: "single", Instance: "1", Cores: 1, Rate: 2e6, Leases: 1, Node: "b"},
+		})
+	})
+	until("the shared worker's rate is divided", func(*testNode, api.Status) bool {
+		f := d.a.queue.Stats(time.Now()).Flow
+		if f.Over >= 10*time.Second { // the workers' own figures apply only at first, so restart the measurement
+			d.a.skew.Add(int64(-2 * time.Second))
+		}
+		return f.Iterations == shared.Rate/2
+	})
+	until("the oldest waiting job", func(_ *testNode, st api.Status) bool {
+		return st.OldestQueuedAt != nil && st.OldestQueuedAt.Equal(oldest)
+	})
+	for want, id := range waiting {
+		until("the position of "+id.String(), func(n *testNode, _ api.Status) bool {
+			e, err := n.status.Explain(t.Context(), id)
+			return err == nil && e.Position != nil && *e.Position == int64(want)
+		})
 	}
 }

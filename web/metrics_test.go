@@ -78,7 +78,7 @@ func TestMetrics(t *testing.T) {
 		`workmanager_jobs_completed_per_second 6.3`,
 		`workmanager_jobs_enqueued_per_second 0.4`,
 		`workmanager_workers 2`,
-		`workmanager_leases 7`,
+		`workmanager_leases 6`, // the seventh is the peer's
 		`workmanager_leases_lost_total 122`,
 		`workmanager_all_kinds_leases_lost_total 158`,
 		`workmanager_leases_stalled_total 127`,

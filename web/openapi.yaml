@@ -183,7 +183,7 @@ paths:
         Send an `Idempotency-Key` to survive a lost response: a repeat at either node returns the same
         results.
 
-        A node with fewer than `top` results requests more from its peer. It returns only its own if the
+        The order covers both nodes. A node returns only its own results if the
         peer does not respond within 1.2 s, and waits at most a second for a slow transfer. Repeat until
         a response is empty.
 
@@ -4342,7 +4342,7 @@ components:
         rate_iterations: {type: number, minimum: 0, description: Iterations per second over the last 10 s. This and the other rates cover this node only.}
         rate_completed: {type: number, minimum: 0, description: 'Jobs per second, over the last 10 s.'}
         rate_enqueued: {type: number, minimum: 0, description: 'Jobs per second, over the last 10 s.'}
-        lane_rate: {type: number, minimum: 0, description: 'Iterations per second for a single job, as measured by this node''s workers; 0 if unknown.'}
+        lane_rate: {type: number, minimum: 0, description: 'Iterations per second for a single job, as measured by the workers; 0 if unknown.'}
         retention: {type: string, minLength: 1, description: 'How long a job is kept after its end, such as 720h0m0s.'}
         retention_seconds: {type: number, minimum: 0}
         min_retention_seconds: {type: number, minimum: 0, description: How long ended jobs are kept when space is short; absent without `--min-retention`.}
@@ -4358,7 +4358,7 @@ components:
         write_problem: {type: string, minLength: 1, description: Why the node is not writable.}
         alarms: {type: integer, minimum: 0, description: "Pairs of different values for one job, and `program_conflicts`; should be 0."}
         cache: {$ref: '#/components/schemas/CacheStatus'}
-        workers_list: {type: array, items: {$ref: '#/components/schemas/WorkerStatus'}, description: This node's workers; empty for a client.}
+        workers_list: {type: array, items: {$ref: '#/components/schemas/WorkerStatus'}, description: The hash workers of both nodes; empty for a client.}
         audit: {$ref: '#/components/schemas/AuditStatus'}
         fleet: {$ref: '#/components/schemas/FleetStatus'}
         clients: {$ref: '#/components/schemas/ClientsStatus'}
@@ -5191,6 +5191,7 @@ components:
       properties:
         name: {type: string, minLength: 1}
         instance: {type: string, minLength: 1, description: 'Distinguishes processes of one name; absent for the worker inside the node.'}
+        node: {type: string, minLength: 1, description: 'The node that knows the worker; absent if both do.'}
         cores: {type: integer, minimum: 1, description: Cores in use.}
         lanes: {type: integer, minimum: 1, description: Chains that each core advances together.}
         leases: {type: integer, minimum: 0, description: Jobs leased.}

@@ -2,16 +2,15 @@ package lease
 
 import "workmanager/jobs"
 
-// Place returns a job's position in the queue: the jobs and iterations ahead if no more are enqueued,
-// or false if the job does not wait in this table. The position is an estimate, because a chain on the
-// critical path is granted early and lower priorities get a share of the work (see order.go). Place scans
-// the waiting jobs.
-func (t *Table) Place(id jobs.ID) (ahead int, work jobs.Work, waits bool) {
-	e := t.entries[id]
-	if e == nil || e.holder != "" {
-		return 0, jobs.Work{}, false
+// Place returns the waiting jobs and iterations ahead of j if no more are enqueued. j need not be in this table.
+// The position is an estimate, because a chain on the critical path is granted early and lower priorities get a
+// share of the work (see order.go). Place scans the waiting jobs.
+func (t *Table) Place(j jobs.Job) (ahead int, work jobs.Work) {
+	e := t.entries[j.ID]
+	if e == nil {
+		e = &entry{iterations: j.Iterations, start: j.Start(), priority: j.Priority, createdAt: j.CreatedAt.UnixMicro()}
 	}
-	virtualDeadline := e.virtualDeadline()
+	own := heapItem{virtualDeadline: e.virtualDeadline(), e: e}
 	for p := range t.waiting.queues {
 		l := &t.waiting.queues[p]
 		switch {
@@ -20,14 +19,27 @@ func (t *Table) Place(id jobs.ID) (ahead int, work jobs.Work, waits bool) {
 			work = work.Plus(l.work)
 		case p == int(e.priority):
 			for _, s := range l.byDeadline {
-				if s.virtualDeadline < virtualDeadline {
+				if before(s, own) {
 					ahead++
 					work = work.Add(s.e.remaining())
 				}
 			}
 		}
 	}
-	return ahead, work, true
+	return ahead, work
+}
+
+// LeasedBefore counts the leased jobs that have a higher priority than j, or the same priority and are older.
+func (t *Table) LeasedBefore(j jobs.Job) (n int) {
+	for _, held := range t.holders {
+		for _, e := range held {
+			isOlder := e.priority == j.Priority && e.createdAt < j.CreatedAt.UnixMicro()
+			if isOlder || e.priority > j.Priority {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // Longest returns the most iterations that a single job has left: a chain is serial, so the queue

@@ -17,25 +17,19 @@ func TestPlace(t *testing.T) {
 	}
 	place := map[jobs.ID]int{}
 	for _, j := range all {
-		ahead, _, waits := table.Place(j.ID)
-		if !waits {
-			t.Errorf("job %d does not wait", j.ID[0])
-		}
-		place[j.ID] = ahead
+		place[j.ID], _ = table.Place(j)
 	}
-	if _, work, _ := table.Place(all[4].ID); work != (jobs.Work{Lo: 29 + 39 + 19}) {
+	if _, work := table.Place(all[4]); work != (jobs.Work{Lo: 29 + 39 + 19}) {
 		t.Errorf("ahead of job 5 are %v iterations, want 87: those of jobs 3, 4 and 2", work)
 	}
 	for i, l := range grantAll(table, "w", 0) {
 		if place[l.ID] != i {
 			t.Errorf("job %d was granted as number %d, its place was %d", l.ID[0], i, place[l.ID])
 		}
-		if _, _, waits := table.Place(l.ID); waits {
-			t.Errorf("job %d waits though it is leased", l.ID[0])
-		}
 	}
-	if _, _, waits := table.Place(jobs.ID{9}); waits {
-		t.Error("an unknown job waits")
+	last := job(9, 0, 0, 60)
+	if ahead, _ := table.Place(last); ahead != 0 || table.LeasedBefore(last) != len(all) {
+		t.Errorf("%d jobs wait ahead of an unknown job and %d are leased, want 0 and all", ahead, table.LeasedBefore(last))
 	}
 }
 

@@ -58,7 +58,7 @@ func TestFleet_pageOfAClient(t *testing.T) {
 	b.until(30*time.Second, "#submit", "of computing on one lane") // by what workers of the node have measured
 	b.click("Machines")
 	b.until(20*time.Second, "#fleet", "1 running, of at most 2")
-	b.until(20*time.Second, "#workers", "connected here")
+	b.until(20*time.Second, "#workers", "connected. Only operators")
 	if text := b.all(); strings.Contains(text, id) || strings.Contains(text, "Scheduler decisions") || strings.Contains(text, "Pause launches") {
 		t.Errorf("a client's page names %s, or has what is an operator's:\n%s", id, text)
 	}

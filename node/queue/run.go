@@ -3,7 +3,10 @@ package queue
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
+
+	"workmanager/jobs/ctxtime"
 )
 
 const (
@@ -15,6 +18,11 @@ const (
 
 // Run expires leases, samples the throughput and refills the window from disk, until ctx is done.
 func (q *Queue) Run(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	wg.Go(func() { q.followSummary(ctx) })
 	tick := time.NewTicker(stepInterval)
 	defer tick.Stop()
 	var sampled time.Time
@@ -69,8 +77,19 @@ func (q *Queue) Rebalance(ctx context.Context) error {
 	}
 }
 
-// Verify recomputes a sample of the workers' results until ctx is done.
-func (q *Queue) Verify(ctx context.Context) error { return q.verifier.Run(ctx) }
+// Verify recomputes a sample of the workers' results, and has the peer confirm sweeps, until ctx is done.
+func (q *Queue) Verify(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() {
+		for ctxtime.Sleep(ctx, confirmInterval) == nil {
+			if err := q.confirmSweep(ctx); err != nil {
+				q.log.Debug("cannot end the sweep; will retry", "err", err)
+			}
+		}
+	})
+	return q.verifier.Run(ctx)
+}
 
 // Stop ends all long polls; new requests are still served.
 func (q *Queue) Stop() { q.stopOnce.Do(func() { close(q.stopping) }) }

@@ -1,9 +1,7 @@
 package queue
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -16,7 +14,7 @@ type Stats struct {
 	Leased int
 	// Unsaved is the iterations that were done under leases and are not durable yet.
 	Unsaved jobs.Work
-	// Workers are the connected workers, sorted by name and instance.
+	// Workers are the workers of both nodes, sorted by name and instance.
 	Workers []api.WorkerStatus
 	// LongestLeft is the remaining iterations of the longest job. JobRate is the iterations per second of one job, or
 	// 0 if that is unknown.
@@ -44,33 +42,24 @@ func (q *Queue) Stats(now time.Time) Stats {
 		PerSecond: q.meter.rates(now), Flow: q.meter.lastFlow(),
 		Enqueued: q.meter.enqueued.Load(), Completed: q.meter.completed.Load(), Iterations: q.meter.iterations.Load(),
 		LeasesLost: q.meter.lost.Load(), LeasesStalled: q.meter.stalled.Load(), TakenOver: q.meter.takenOver.Load(), Alarms: q.verifier.Alarms(),
-		Cache: q.cache.status(), Audit: q.verifier.Status(),
+		Cache: q.cache.status(), Audit: q.verifier.Status(), Workers: q.pairWorkers(),
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	s.Workers = make([]api.WorkerStatus, 0, len(q.workers))
-	for key, k := range q.workers {
-		w := &k.worker
-		s.Workers = append(s.Workers, api.WorkerStatus{
-			Name: w.Name, Instance: w.Instance, Cores: max(w.Cores, 1), Lanes: w.Lanes, Leases: q.table.LeasesOf(key),
-			Rate: w.Rate, Kernel: w.Kernel, Version: w.Version, SeenAt: k.at.UTC(),
-		})
-	}
-	slices.SortFunc(s.Workers, func(a, b api.WorkerStatus) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Instance, b.Instance))
-	})
 	s.Leased, s.Unsaved = q.table.Leased(), q.table.Unsaved()
 	s.LongestLeft, s.JobRate = q.table.Longest()
 	return s
 }
 
+// sumWorkers sums this node's workers. The rate of a worker with leases at both nodes is divided between them.
 func (q *Queue) sumWorkers() (t workerTotals) {
+	atPeer := q.peerSummary().Workers
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for key, k := range q.workers {
 		t.cores += max(k.worker.Cores, 1)
-		if q.table.LeasesOf(key) > 0 {
-			t.rate += k.worker.Rate
+		if n := q.table.LeasesOf(key); n > 0 {
+			t.rate += k.worker.Rate * float64(n) / float64(n+atPeer[key].Leases)
 		}
 	}
 	return t
@@ -99,17 +88,62 @@ type Place struct {
 // maxAhead bounds Place.Ahead for a job outside the lease table.
 const maxAhead = 10_000
 
-// Place returns the position of a queued job.
+// Place returns the position of a queued job among the waiting jobs of both nodes, or of its home while they are
+// disconnected.
 func (q *Queue) Place(ctx context.Context, j jobs.Job) (Place, error) {
-	q.mu.Lock()
-	p := Place{Blocked: q.leasingBlocked}
-	ahead, work, known := q.table.Place(j.ID)
-	q.mu.Unlock()
-	if known {
-		p.Ahead, p.Work = ahead, work.Float()
-		return p, nil
+	query := placeQuery{j.ID, j.Priority, j.CreatedAt, j.Remaining()}
+	isConnected := q.pair.Connected()
+	if !isConnected && j.Home != q.node {
+		return q.placeOnDisk(ctx, j, 0)
 	}
-	n, err := q.store.JobTable.Ahead(ctx, j, maxAhead)
-	p.Ahead, p.AtLeast = n, n >= maxAhead
+	p, err := q.placeHere(ctx, query)
+	if err != nil || !isConnected {
+		return p, err
+	}
+	theirs, err := queryPeer[Place](ctx, q, placeTopic, query)
+	if err != nil { // the peer is slow or runs release 0.9.0; assume that it has leased its first jobs
+		peer := q.pair.Peer()
+		j.Home = peer.Node
+		theirs, err = q.placeOnDisk(ctx, j, int(peer.Load.Leased))
+	}
+	sum := Place{Blocked: p.Blocked, Ahead: p.Ahead + theirs.Ahead, AtLeast: p.AtLeast || theirs.AtLeast}
+	if p.hasWork() && theirs.hasWork() {
+		sum.Work = p.Work + theirs.Work
+	}
+	return sum, err
+}
+
+// hasWork reports whether p.Work is known.
+func (p Place) hasWork() bool { return p.Ahead == 0 || p.Work > 0 }
+
+// placeQuery has the fields of a job that decide its position.
+type placeQuery struct {
+	ID        jobs.ID
+	Priority  uint8
+	CreatedAt time.Time
+	Remaining uint64
+}
+
+// placeHere returns a job's position among the waiting jobs of this node.
+func (q *Queue) placeHere(ctx context.Context, query placeQuery) (p Place, err error) {
+	// A chain starts with its first iteration done.
+	j := jobs.Job{ID: query.ID, Home: q.node, Priority: query.Priority, CreatedAt: query.CreatedAt, Iterations: query.Remaining + 1}
+	q.mu.Lock()
+	ahead, work := q.table.Place(j)
+	leased := q.table.LeasedBefore(j)
+	isInMemory := q.table.Has(j.ID) || !q.window.moreOnDisk
+	isBlocked := q.leasingBlocked
+	q.mu.Unlock()
+	p = Place{Ahead: ahead, Work: work.Float()}
+	if !isInMemory {
+		p, err = q.placeOnDisk(ctx, j, leased)
+	}
+	p.Blocked = isBlocked
 	return p, err
+}
+
+// placeOnDisk returns j's position among the rows of its home, given how many of those before j are leased.
+func (q *Queue) placeOnDisk(ctx context.Context, j jobs.Job, leased int) (Place, error) {
+	n, err := q.store.JobTable.Ahead(ctx, j, maxAhead+leased)
+	return Place{Ahead: max(n-leased, 0), AtLeast: n-leased >= maxAhead}, err
 }

@@ -199,6 +199,9 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	r.addReadiness(&st, cmp.Or(r.WriteError(), disk.Full))
 	st.Queued, st.Workers, st.LaneRate = st.Jobs, peer.Workers, laneRate(q.Workers)
 	for _, w := range q.Workers {
+		if w.Node != "" && w.Node == peer.Node {
+			continue
+		}
 		if !slices.Contains(peerLoad.WorkerHashes, queue.WorkerHash(w.Name, w.Instance)) { // a worker may call both nodes
 			st.Workers += w.Cores
 		}
@@ -427,7 +430,7 @@ func (r *Reader) recentFailures(ctx context.Context, now time.Time, count int64)
 }
 
 // oldestQueued returns the submission time of the oldest queued hash job, or nil. The peer's
-// jobs count only while the peer has no leases, because leases of hash jobs are not replicated.
+// rows show which of its jobs wait only while it has no leases, because leases of hash jobs are not replicated.
 func (r *Reader) oldestQueued(ctx context.Context, now time.Time, c jobs.Counts, peer api.PeerStatus) (*time.Time, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -442,10 +445,12 @@ func (r *Reader) oldestQueued(ctx context.Context, now time.Time, c jobs.Counts,
 	if err != nil {
 		return nil, err
 	}
-	if peer.Leased == 0 && peer.Waiting > 0 {
-		peerOldest, err := r.store.JobTable.Oldest(ctx, peer.Node)
-		if err != nil {
-			return nil, err
+	if peer.Waiting > 0 {
+		peerOldest := r.queue.OldestWaitingAtPeer()
+		if peer.Leased == 0 {
+			if peerOldest, err = r.store.JobTable.Oldest(ctx, peer.Node); err != nil {
+				return nil, err
+			}
 		}
 		if at.IsZero() || !peerOldest.IsZero() && peerOldest.Before(at) {
 			at = peerOldest

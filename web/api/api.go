@@ -372,7 +372,7 @@ type Status struct {
 	RateIterations float64 `json:"rate_iterations"` // iterations a second, last 10 s
 	RateCompleted  float64 `json:"rate_completed"`  // jobs a second, last 10 s
 	RateEnqueued   float64 `json:"rate_enqueued"`   // jobs a second, last 10 s
-	LaneRate       float64 `json:"lane_rate"`       // iterations per second of one job, as measured by this node's workers; 0 if unknown
+	LaneRate       float64 `json:"lane_rate"`       // iterations per second of one job, as measured by the workers; 0 if unknown
 
 	Retention     string      `json:"retention"` // Go duration; results are kept this long after a job's end
 	RetentionSecs float64     `json:"retention_seconds"`
@@ -395,7 +395,7 @@ type Status struct {
 	// SpaceWarning is nil while the database has enough room.
 	SpaceWarning *SpaceWarning `json:"space_warning,omitempty"`
 
-	WorkerList []WorkerStatus `json:"workers_list"` // this node's workers
+	WorkerList []WorkerStatus `json:"workers_list"` // the hash workers of both nodes
 	Audit      AuditStatus    `json:"audit"`        // this node's verification of worker reports
 	Fleet      FleetStatus    `json:"fleet"`
 	Clients    ClientsStatus  `json:"clients"`
@@ -557,6 +557,7 @@ type CacheStatus struct {
 type WorkerStatus struct {
 	Name     string    `json:"name"`
 	Instance string    `json:"instance,omitempty"` // distinguishes processes with the same name; "" for a node's built-in worker
+	Node     string    `json:"node,omitempty"`     // the node that knows the worker; "" if both do
 	Cores    int       `json:"cores"`              // number of cores in use
 	Lanes    int       `json:"lanes,omitempty"`    // chains that each core advances together
 	Leases   int       `json:"leases"`

@@ -98,13 +98,13 @@ export function Nodes({ s }) {
 
 /** Counts the cores of this node's hash workers, which the peer may count too. Only operators get the list. */
 function localCores(s) {
-  const listed = (s.workers_list ?? []).reduce((sum, w) => sum + w.cores, 0);
+  const listed = (s.workers_list ?? []).filter((w) => (w.node ?? s.node) === s.node).reduce((sum, w) => sum + w.cores, 0);
   return Math.max(listed, s.Workers - s.peer.workers);
 }
 
 export function Workers({ s }) {
-  const list = s.workers_list ?? [], here = localCores(s);
-  return html`<${Card} id="workers" title="Hash workers" aside=${here > 0 && html`<span class="soft">${plural(here, "core")} at this node</span>`}>
+  const list = s.workers_list ?? [];
+  return html`<${Card} id="workers" title="Hash workers" aside=${s.Workers > 0 && html`<span class="soft">${plural(s.Workers, "core")}</span>`}>
     ${list.length ? html`<${Scroll} label="Table of workers">
       <table class="live">
         <caption class="hidden">Connected workers with their running jobs and rates</caption>
@@ -117,8 +117,8 @@ export function Workers({ s }) {
         })}</tbody>
       </table>
     <//>${list.length > 50 ? html`<p class="hint">Showing 50 of ${count(list.length)}.</p>` : null}`
-    : here ? html`<p class="live">${plural(here, "core")} connected here. Only operators can see the list.</p>`
-    : html`<p class="empty">No hash worker is connected to this node. ${s.peer.workers ? `See node ${s.peer.node}.` : s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
+    : s.Workers ? html`<p class="live">${plural(s.Workers, "core")} connected. ${s.peer.workers && s.clients.own_open_jobs == null ? `See node ${s.peer.node}.` : "Only operators can see the list."}</p>`
+    : html`<p class="empty">No hash worker is connected. ${s.fleet.kind !== "none" ? "Workers are launched when jobs are queued." : html`Start one on any machine: <code>workmanager worker --node ${base}</code>`}</p>`}
   <//>`;
 }
 

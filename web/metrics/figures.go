@@ -153,12 +153,7 @@ var statusMetrics = []statusMetric{
 	{"workmanager_workers", "Live workers of both nodes, one per core.", prometheus.GaugeValue, nil,
 		singleSample(func(s *api.Status) int { return s.Workers })},
 	{"workmanager_leases", "Leases of hash jobs that live workers of this node hold.", prometheus.GaugeValue, nil,
-		singleSample(func(s *api.Status) (n int) {
-			for _, w := range s.WorkerList {
-				n += w.Leases
-			}
-			return n
-		})},
+		singleSample(func(s *api.Status) int64 { return s.Leased - s.Peer.Leased })},
 	{"workmanager_leases_lost_total", "Leases of hash jobs that expired because their worker stopped reporting. For program jobs, see workmanager_all_kinds_leases_lost_total.", prometheus.CounterValue, nil,
 		singleSample(func(s *api.Status) int64 { return s.SinceStart.LeasesLost })},
 	{"workmanager_all_kinds_leases_lost_total", "Leases of program jobs that expired at this node because their worker stopped reporting. Also visible to clients.", prometheus.CounterValue, nil,
@@ -253,7 +248,7 @@ var statusMetrics = []statusMetric{
 		singleSample(func(s *api.Status) int64 { return s.Peer.Counters.Strangers })},
 	{"workmanager_floor_rounds_total", "Rounds in which both nodes agreed on the retention cutoff.", prometheus.CounterValue, nil,
 		singleSample(func(s *api.Status) int64 { return s.Peer.Counters.FloorRounds })},
-	{"workmanager_jobs_stolen_total", "Jobs that the peer gave to idle workers of this node.", prometheus.CounterValue, nil,
+	{"workmanager_jobs_stolen_total", "Jobs that the peer gave to workers of this node.", prometheus.CounterValue, nil,
 		singleSample(func(s *api.Status) int64 { return s.Peer.Counters.Stolen })},
 	{"workmanager_jobs_taken_over_total", "Jobs of a dead peer that this node took over.", prometheus.CounterValue, nil,
 		singleSample(func(s *api.Status) int64 { return s.Peer.Counters.TakenOver })},

@@ -215,8 +215,12 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	}
 	peer := s.Peer
 	here := 0 // the cores of this node's hash workers, which the peer may count too
+	listed := 0
 	for _, w := range s.WorkerList {
-		here += w.Cores
+		listed += w.Cores
+		if cmp.Or(w.Node, s.Node) == s.Node {
+			here += w.Cores
+		}
 	}
 	here = max(here, s.Workers-peer.Workers) // only operators see the list of workers
 	all := s.AllJobs()                       // both nodes have every job, so jobs are not listed by node
@@ -256,8 +260,9 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	if err := term.PrintTable(stdout, []string{"MACHINE", "SLOTS", "RUN"}, hostRows(details.runs)); err != nil {
 		return err
 	}
-	if peer.Workers > 0 {
-		fmt.Fprintf(stdout, "Each node lists only its own hash workers; see also the status of node %s.\n", peer.Node)
+	// A peer of release 0.9.0 does not share its list, and clients get none.
+	if peer.Workers > 0 && listed < s.Workers && s.Clients.OwnOpenJobs == nil {
+		fmt.Fprintf(stdout, "For more hash workers, see the status of node %s.\n", peer.Node)
 	}
 	rows := make([][]any, len(s.WorkerList))
 	for i, w := range s.WorkerList {

@@ -136,8 +136,13 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		}, []string{"a behind 3 ", "until it has caught up with the peer."}, "a in sync"},
 		"cut off":                {func(s *api.Status) { s.State, s.Peer.Session = api.NodeAlone, "down" }, []string{"a alone 2 "}, "leases no jobs"},
 		"comparison failed":      {func(s *api.Status) { s.Peer.Compare.Error = "b stopped" }, []string{"failed: b stopped"}, ""},
-		"a worker at both nodes": {func(s *api.Status) { s.Workers, s.State = 2, api.NodeCurrent }, []string{"a in sync 2", "see also the status of node b"}, "3 cores"},
-		"alone":                  {func(s *api.Status) { s.Peer, s.Workers = api.PeerStatus{Session: api.SessionNone}, 2 }, []string{"30 5 9 0 0 2 cores"}, "PEER"},
+		"a worker at both nodes": {func(s *api.Status) { s.Workers, s.State = 2, api.NodeCurrent }, []string{"a in sync 2"}, "3 cores"},
+		"a peer of 0.9.0":        {func(s *api.Status) { s.Workers = 3 }, []string{"see the status of node b"}, ""},
+		"a worker at the peer": {func(s *api.Status) {
+			s.Workers, s.State = 3, api.NodeCurrent
+			s.WorkerList = append(s.WorkerList, api.WorkerStatus{Name: "far", Node: "b", Cores: 1})
+		}, []string{"a in sync 2", "far 1"}, "see the status"},
+		"alone": {func(s *api.Status) { s.Peer, s.Workers = api.PeerStatus{Session: api.SessionNone}, 2 }, []string{"30 5 9 0 0 2 cores"}, "PEER"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := show(pairStatus(row.change))
