@@ -54,7 +54,8 @@
 //
 // Statistics:
 //
-//	stats.go  the snapshot for status and metrics, and a job's position in the queue
-//	meter.go  counters, and the rates of the last ten seconds
-//	pace.go   the longer-term rates for a forecast
+//	stats.go    the snapshot for status and metrics, and a job's position in the queue
+//	summary.go  the peer's workers and oldest waiting job
+//	meter.go    counters, and the rates of the last ten seconds
+//	pace.go     the longer-term rates for a forecast
 package queue

@@ -158,7 +158,10 @@ func New(cfg Config, l *Listener) (*Queue, error) {
 
 // Queries returns the handlers of the peer's queries, by topic.
 func (q *Queue) Queries() map[string]peersync.QueryHandler {
-	return map[string]peersync.QueryHandler{completedTopic: q.serveCompleted}
+	return map[string]peersync.QueryHandler{
+		completedTopic: q.serveCompleted, sweptTopic: queryHandler(q.serveSwept),
+		summaryTopic: queryHandler(q.summarize), placeTopic: queryHandler(q.placeHere),
+	}
 }
 
 // Pair returns the replication engine for the queue's store.

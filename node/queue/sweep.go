@@ -2,10 +2,6 @@ package queue
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
-	"io"
-	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -65,30 +61,15 @@ func (q *Queue) confirmSweep(ctx context.Context) error {
 }
 
 func (q *Queue) hasPeerSwept(ctx context.Context, sum jobs.QuarantineSum) bool {
-	if !q.pair.Connected() {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	arg, _ := json.Marshal(sweptQuery{sum, q.store.JobTable.Head()}) // encoding numbers cannot fail
-	body, err := q.pair.Query(ctx, sweptTopic, string(arg))
-	if err != nil {
-		return false
-	}
-	defer body.Close()
-	var head jobs.LSeq
-	return json.NewDecoder(body).Decode(&head) == nil && q.awaitWholeFeed(ctx, head)
+	head, err := queryPeer[jobs.LSeq](ctx, q, sweptTopic, sweptQuery{sum, q.store.JobTable.Head()})
+	return err == nil && q.awaitWholeFeed(ctx, head)
 }
 
-func (q *Queue) serveSwept(ctx context.Context, arg string) (io.ReadCloser, error) {
-	var query sweptQuery
-	if err := json.Unmarshal([]byte(arg), &query); err != nil {
-		return nil, err
-	}
+func (q *Queue) serveSwept(ctx context.Context, query sweptQuery) (jobs.LSeq, error) {
 	if !q.verifier.HasSwept(query.Sum) || !q.awaitWholeFeed(ctx, query.Head) {
-		return nil, jobs.Errorf(jobs.CodeUnavailable, "the quarantine is not enforced yet")
+		return 0, jobs.Errorf(jobs.CodeUnavailable, "the quarantine is not enforced yet")
 	}
-	return io.NopCloser(strings.NewReader(fmt.Sprint(q.store.JobTable.Head()))), nil
+	return q.store.JobTable.Head(), nil
 }
 
 // awaitWholeFeed waits briefly for the peer's feed up to head, and reports whether no row is unread. A row that has
