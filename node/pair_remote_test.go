@@ -44,12 +44,12 @@ func TestRemote_eitherNodeAcceptsReports(t *testing.T) {
 		})
 	}
 
-	// While the job's home node is alive, the peer asks the home, and saves the progress.
+	// While the job's home node is alive, the peer forwards the reports.
 	if v := jobstest.Says(t, d.b.queue, w, leases[0], jobs.ReportProgress, 500, jobs.Value{5}); v != jobs.Kept {
 		t.Errorf("verdict %d at the other node, want kept", v)
 	}
-	if j, _, err := d.b.store.Job(t.Context(), ids[0]); err != nil || j.Checkpoint.Done != 500 || j.Home != "a" {
-		t.Errorf("the other node has %d iterations of a job of %s, %v, want 500 of a", j.Checkpoint.Done, j.Home, err)
+	if j, _, err := d.b.store.Job(t.Context(), ids[0]); err != nil || j.Home != "a" {
+		t.Errorf("the job's home is %s, %v, want a", j.Home, err)
 	}
 	d.until("the home goes on from there", func() bool { return d.a.resumesAt(ids[0]) == 500 })
 	d.until("the other node shows the job at far/1", func() bool {
@@ -62,19 +62,19 @@ func TestRemote_eitherNodeAcceptsReports(t *testing.T) {
 	})
 	lost("a job that the home's worker has", d.b, jobstest.Far("2"), leases[0], 400)
 	if v := jobstest.Says(t, d.b.queue, jobstest.Far("2"), leases[0], jobs.ReportProgress, 600, jobs.Value{8}); v == jobs.Lost { // else the home answered late
-		if j, _, err := d.b.store.Job(t.Context(), ids[0]); err != nil || j.Checkpoint.Done != 500 {
-			t.Errorf("a worker that lost the job moved it to %d iterations, %v, want the 500 of its holder", j.Checkpoint.Done, err)
+		if done := max(d.a.resumesAt(ids[0]), d.b.resumesAt(ids[0])); done != 500 {
+			t.Errorf("a worker that lost the job moved it to %d iterations, want the 500 of its holder", done)
 		}
 	}
 	if v := jobstest.Says(t, d.b.queue, w, leases[1], jobs.ReportValue, 1000, jobstest.Value(ids[1], 1000)); v != jobs.Kept {
 		t.Errorf("verdict %d on a value at the other node, want kept", v)
 	}
-	d.until("the home has the value", func() bool { return d.onDisk(d.a, ids[1], jobs.Completed) })
+	d.until("both have the value", func() bool { return d.onDisk(d.a, ids[1], jobs.Completed) && d.onDisk(d.b, ids[1], jobs.Completed) })
 	lost("a completed job, at home", d.a, w, leases[1], 500)
 	if v := jobstest.Says(t, d.b.queue, w, leases[2], jobs.ReportHandBack, 300, jobs.Value{3}); v != jobs.Kept {
 		t.Errorf("verdict %d on a hand-back at the other node, want kept", v)
 	}
-	d.until("the home resumes from the progress handed back", func() bool { return d.a.resumesAt(ids[2]) == 300 })
+	d.until("both resume from the progress handed back", func() bool { return d.a.resumesAt(ids[2]) == 300 && d.b.resumesAt(ids[2]) == 300 })
 	if _, err := d.b.queue.Cancel(t.Context(), ids[3:4], false, jobs.AckDefault); err != nil {
 		t.Fatal(err)
 	}
