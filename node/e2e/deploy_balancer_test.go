@@ -15,32 +15,27 @@ import (
 	"workmanager/web/api"
 )
 
-// TestDeploy_loadBalancer follows the manual's section with a real HAProxy. Each request has its
-// own connection, so consecutive requests reach different nodes.
-//
-// Guarantee: deployment.
-func TestDeploy_loadBalancer(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	harness.Need(t, false, "haproxy")
-	const name = "queue.example.com"
-	dir := t.TempDir()
-	keys := filepath.Join(dir, "keys")
-	token := harness.InitKeys(t, keys).Tokens["client"]
-	if p := harness.Command(t, "init", "--out", keys, "--renew", "--node", "a=127.0.0.1,"+name, "--node", "b=127.0.0.1,"+name); p.Code != 0 {
-		t.Fatalf("init --renew: exit code %d: %s", p.Code, p.Log.String())
-	}
-	nodes := startKeyedPair(t, keys, keys, func(string) []string { return nil })
+const balancerName = "queue.example.com"
 
+// addBalancerName renews the certificates of both nodes, so that they are also valid for balancerName.
+func addBalancerName(t *testing.T, keys, ipA, ipB string) {
+	t.Helper()
+	harness.Command(t, "init", "--out", keys, "--renew", "--node", "a="+ipA+","+balancerName, "--node", "b="+ipB+","+balancerName).MustSucceed()
+}
+
+// startBalancer starts HAProxy with the manual's configuration. Each request has its own connection,
+// so consecutive requests reach different nodes.
+func startBalancer(t *testing.T, keys, addrA, addrB string) *harness.Node {
+	t.Helper()
 	_, config, _ := strings.Cut(harness.ReadText(t, "../../web/docs/pair.md"), "```haproxy\n")
 	config, _, _ = strings.Cut(config, "```")
-	front, file := jobstest.ReserveAddr(t), filepath.Join(dir, "haproxy.cfg")
-	config = strings.NewReplacer(":443", front, "10.0.0.1:5000", nodes[0].Addr, "10.0.0.2:5000", nodes[1].Addr, "/etc/haproxy", keys).Replace(config)
+	front, file := jobstest.ReserveAddr(t), filepath.Join(t.TempDir(), "haproxy.cfg")
+	config = strings.NewReplacer(":443", front, "10.0.0.1:5000", addrA, "10.0.0.2:5000", addrB, "/etc/haproxy", keys).Replace(config)
 	if err := os.WriteFile(file, []byte("global\n  maxconn 100\n"+config), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	tlsConfig := harness.TLSConfig(t, keys)
-	tlsConfig.ServerName = name
+	tlsConfig.ServerName = balancerName
 	balancer := &harness.Node{Process: harness.Launch(t, "haproxy", "haproxy", "-db", "-f", file), Addr: front,
 		HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}}}
 	harness.Poll(t, harness.UpTimeout, "HAProxy forwards", func() string {
@@ -49,13 +44,29 @@ func TestDeploy_loadBalancer(t *testing.T) {
 		}
 		return balancer.Answers("", "GET", "/readyz", 200)
 	})
+	return balancer
+}
+
+// TestDeploy_loadBalancer follows the manual's section with a real HAProxy.
+//
+// Guarantee: deployment.
+func TestDeploy_loadBalancer(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	harness.Need(t, false, "haproxy")
+	keys := filepath.Join(t.TempDir(), "keys")
+	token := harness.InitKeys(t, keys).Tokens["client"]
+	addBalancerName(t, keys, "127.0.0.1", "127.0.0.1")
+	nodes := startKeyedPair(t, keys, keys, func(string) []string { return nil })
+
+	balancer := startBalancer(t, keys, nodes[0].Addr, nodes[1].Addr)
 	do := func(want int, method, path, body string) harness.Reply {
 		t.Helper()
 		contentType := "application/octet-stream"
 		if strings.HasPrefix(body, "{") {
 			contentType = "application/json"
 		}
-		r, err := balancer.AskAt("https://"+front+path, method, strings.NewReader(body), "Authorization", "Bearer "+token, "Content-Type", contentType)
+		r, err := balancer.AskAt("https://"+balancer.Addr+path, method, strings.NewReader(body), "Authorization", "Bearer "+token, "Content-Type", contentType)
 		if err != nil || r.Status != want {
 			t.Fatalf("%s %s: %v, %v; want %d", method, path, r, err, want)
 		}

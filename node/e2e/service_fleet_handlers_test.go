@@ -56,6 +56,12 @@ func startHandlerFleet(t *testing.T, p *ec2Pair) *handlerFleet {
 // newProcessFleet starts a pair with --fleet process. builds has the binaries of older nodes.
 func newProcessFleet(t *testing.T, builds map[string]string, flags ...string) *handlerFleet {
 	t.Helper()
+	return startHandlerFleet(t, idleProcessFleet(t, builds, flags...))
+}
+
+// idleProcessFleet configures a pair with --fleet process, but starts no node.
+func idleProcessFleet(t *testing.T, builds map[string]string, flags ...string) *ec2Pair {
+	t.Helper()
 	p := idleClosedPair(t)
 	p.builds = builds
 	p.flags = append([]string{"--fleet", "process"}, flags...)
@@ -70,7 +76,7 @@ func newProcessFleet(t *testing.T, builds map[string]string, flags ...string) *h
 			}
 		}
 	})
-	return startHandlerFleet(t, &ec2Pair{closedPair: p})
+	return &ec2Pair{closedPair: p}
 }
 
 // fleetWorkers returns the process IDs of the workers that the nodes with these keys have started.
