@@ -5,17 +5,16 @@ import (
 	"strings"
 	"time"
 
-	"workmanager/ec2"
 	"workmanager/jobs"
 )
 
 // This file adds program jobs to the simulator.
 
-// Programs is the Recommended rule for program jobs: durations are unknown to Plan in advance, jobs
-// start in order, and no job can move. Each worker is billed until termination, even after the last job.
+// Programs is the Recommended rule, named for program jobs. Their durations are unknown in advance, they start in order,
+// and none can move.
 func Programs(drain time.Duration) Rule {
 	r := Recommended(drain)
-	r.Name, r.ByCost, r.Programs = "Plan, kinds of unknown length", false, true
+	r.Name = "Plan, kinds of unknown length"
 	return r
 }
 
@@ -54,23 +53,31 @@ func (r *kindStats) add(seconds float64) {
 	r.ended, r.recent, r.seconds = r.ended+1, r.recent+1, r.seconds+seconds
 }
 
-// convertToPrograms replaces the hash jobs in Plan's input with a backlog per kind.
-func (w *simulation) convertToPrograms(in *ec2.Input) {
-	in.Jobs, in.Queued, in.Capped, in.Rate, in.Shapes = 0, 0, 0, 0, ec2.Shapes{"sim": {Cores: w.jobsPerWorker}}
-	backlog := make([]jobs.ProgramBacklog, len(w.kinds))
-	for i, k := range w.kinds {
-		b := &backlog[i]
-		*b = jobs.ProgramBacklog{Kind: strconv.Itoa(i), Run: jobs.DefaultExpect, Ended: k.ended, Queued: []jobs.QueuedJobs{{Count: k.queued}}}
-		if b.Measured = k.recent > 0; b.Measured {
+// handler serves both kinds of a workload with Handlers.
+var handler = jobs.Program{Name: "app", Version: "1", Serves: []string{"0", "1"}}
+
+// programBacklog returns the backlog of each kind, as a node reports it.
+func (w *simulation) programBacklog() []jobs.ProgramBacklog {
+	backlog := make([]jobs.ProgramBacklog, 1+min(w.load.Second, 1))
+	for i := range backlog {
+		k := w.kinds[i]
+		b := jobs.ProgramBacklog{Kind: strconv.Itoa(i), Run: jobs.DefaultExpect, Ended: k.ended, Measured: k.recent > 0}
+		if b.Measured {
 			b.Run = time.Duration(k.seconds / float64(k.recent) * 1e9)
 		}
+		if k.queued > 0 {
+			b.Queued = []jobs.QueuedJobs{{Count: k.queued}}
+		}
+		if w.load.Handlers {
+			b.Handler = &handler
+		}
+		b.Running = make([]jobs.RunningJob, 0, w.running())
+		backlog[i] = b
 	}
-	for i, m := range w.alive {
-		x := &in.Machines[i]
+	for _, m := range w.alive {
 		for _, c := range m.running {
-			x.Worker.Leases, x.Worker.Remaining = 0, 0
-			backlog[c.kind].Running = append(backlog[c.kind].Running, jobs.RunningJob{Worker: x.ID, Since: toTime(c.began)})
+			backlog[c.kind].Running = append(backlog[c.kind].Running, jobs.RunningJob{Worker: m.ID, Since: toTime(c.began)})
 		}
 	}
-	in.Programs = w.intake.Programs(w.time(), backlog)
+	return backlog
 }

@@ -13,60 +13,11 @@ import (
 	"workmanager/ec2"
 )
 
-// Recommended returns the rule that calls ec2.Plan every ten seconds with the given drain time.
+// Recommended returns the rule of a scheduler with the given drain time, MaxAlive workers and the default hourly limit.
 func Recommended(drain time.Duration) Rule {
 	cfg := ec2.DefaultConfig()
-	cfg.Drain, cfg.Max, cfg.LaunchesPerHour = drain, MaxAlive, math.MaxInt
-	cfg.Types, cfg.Subnets = []string{"sim"}, []ec2.Subnet{{ID: "sim"}}
-	slots := make([]ec2.Slot, MaxAlive)
-	for i := range slots {
-		slots[i] = ec2.Slot{Slot: i, Offer: cfg.Offer(i)}
-	}
-	return Rule{
-		Name: fmt.Sprintf("Plan, drain %.0f s", drain.Seconds()), Tick: 10, First: 0.5, Idle: 90, ShortIdle: 15, Tail: 90, Event: true,
-		ByCost: true, Drain: drain.Seconds(), decide: func(w *simulation) { w.plan(cfg, slots) },
-	}
-}
-
-// plan calls ec2.Plan on the simulated state, and carries out its decision.
-func (w *simulation) plan(cfg ec2.Config, slots []ec2.Slot) {
-	now, t := w.time(), cfg.Drain.Seconds()
-	in := ec2.Input{
-		Jobs: int64(w.queue.Len() + w.running()), Queued: int64(w.queue.Len()),
-		Capped: w.sizes.Capped(t*scale) / scale, Rate: w.arrivals.Rate(now),
-		Lanes: Lanes, Boot: expectedBoot * time.Second, SurplusSince: w.surplusSince, Slots: slots,
-	}
-	byID := map[string]*machine{}
-	// The n-th oldest worker has the n-th slot.
-	for slot, m := range w.alive {
-		name := fmt.Sprintf("i-%08d", m.id)
-		byID[name] = m
-		x := ec2.Machine{Instance: ec2.Instance{ID: name, State: ec2.Running, Slot: slot, LaunchedAt: toTime(m.launched)}}
-		if m.isBooted {
-			x.Worker = &ec2.Worker{Lanes: Lanes, Leases: len(m.running), Leased: m.hasLeased, SeenAt: now}
-			for _, c := range m.running {
-				left := c.remaining - (w.now - c.began)
-				x.Worker.Remaining += left
-				in.Capped += min(left, t)
-			}
-		}
-		in.Machines = append(in.Machines, x)
-	}
-	if w.rule.Programs {
-		w.convertToPrograms(&in)
-	}
-	d := ec2.Plan(now, cfg, &in)
-	w.want, w.surplusSince = d.Want, d.SurplusSince
-	launches := 0
-	for _, a := range d.Actions {
-		if a.Do == ec2.Launch {
-			launches++
-		} else {
-			w.terminate(byID[a.Instance])
-		}
-	}
-	w.launch(launches)
-	w.assignJobs()
+	cfg.Drain, cfg.Max = drain, MaxAlive
+	return Scheduled(cfg)
 }
 
 // OldRule returns the rule of this program's predecessor, which runs on the given number of nodes, 1 or 2. Every five
@@ -111,7 +62,6 @@ func QueueLength(each int) Rule {
 					w.terminate(m)
 				}
 			}
-			w.assignJobs()
 		},
 	}
 }

@@ -1,0 +1,140 @@
+package ec2sim
+
+import (
+	"fmt"
+	"math"
+	"math/rand"
+	"slices"
+
+	"workmanager/ec2"
+)
+
+// cell is one workload of the grid.
+type cell struct {
+	kind     string // hash, program or handler
+	cores    int
+	arrivals string
+	lengths  string  // equal, or heavy for a log-normal distribution
+	seconds  float64 // mean duration of a job
+}
+
+func (c cell) String() string {
+	return fmt.Sprintf("%s/%d/%s/%s/%g", c.kind, c.cores, c.arrivals, c.lengths, c.seconds)
+}
+
+// grid returns all 360 cells.
+func grid() (all []cell) {
+	for _, kind := range []string{"hash", "program", "handler"} {
+		for _, cores := range []int{2, 16} {
+			for _, arrivals := range []string{"sparse", "steady", "hourly", "daily", "burst", "spike"} {
+				for _, seconds := range []float64{1, 30, 300, 3600, 14400} {
+					all = append(all, cell{kind, cores, arrivals, "equal", seconds}, cell{kind, cores, arrivals, "heavy", seconds})
+				}
+			}
+		}
+	}
+	return all
+}
+
+// draw returns a cell's jobs. Rates are lowered where a cell would exceed about 60,000 jobs.
+func (c cell) draw(seed int64) Workload {
+	load := Workload{Name: c.String(), Handlers: c.kind == "handler", lanes: 8 * c.cores}
+	if c.kind != "hash" {
+		load.Cores = c.cores
+	}
+	slots := float64(load.slots())
+	r := rand.New(rand.NewSource(seed*1e6 + int64(c.seconds+slots)))
+	add := func(at, count float64) {
+		for range int(count) {
+			cost := c.seconds
+			if c.lengths == "heavy" {
+				cost = min(cost*math.Exp(1.5*r.NormFloat64()-1.125), 20*3600)
+			}
+			load.At, load.Cost = append(load.At, at), append(load.Cost, cost)
+		}
+	}
+	stream := func(span, rate float64, share func(t float64) float64) {
+		for t := 1.0; t < span; t += r.ExpFloat64() / rate {
+			if r.Float64() < share(t) {
+				add(t, 1)
+			}
+		}
+	}
+	flat := func(float64) float64 { return 1 }
+	span := max(4*3600, 6*c.seconds)
+	full := slots / c.seconds // the rate that fills one instance
+	switch c.arrivals {
+	case "sparse":
+		stream(span, min(1.0/120, full), flat)
+	case "steady", "spike":
+		stream(min(span, max(3600, 60000/(3*full))), min(3*full, 60000.0/3600), flat)
+	case "daily":
+		stream(86400, min(5*full, 120000.0/86400), func(t float64) float64 { return .51 - .49*math.Cos(2*math.Pi*t/86400) })
+	case "hourly":
+		for t := 1.0; t < span; t += 3600 {
+			add(t, min(math.Ceil(3600*full), 15000))
+		}
+	case "burst":
+		add(1, min(max(4*slots, 3600*full), 60000))
+	}
+	if c.arrivals == "spike" { // a burst of 30 s jobs after a quarter of the stream
+		i, n := len(load.At)/4, 60*load.slots()
+		load.At = slices.Insert(load.At, i, slices.Repeat(load.At[i:i+1], n)...)
+		load.Cost = slices.Insert(load.Cost, i, slices.Repeat([]float64{30}, n)...)
+	}
+	return load
+}
+
+// deployed returns the settings of setup.sh: 8 workers, and so 24 launches an hour.
+func deployed() ec2.Config {
+	cfg := ec2.DefaultConfig()
+	cfg.Max = 8
+	return cfg
+}
+
+// counting returns a scaler that launches a slot for each open job, without an hourly limit. Its workers take turns, and
+// end after 90 s without a job.
+func counting() Rule {
+	r := Scheduled(deployed())
+	r.packs = false
+	r.decide = func(w *simulation) {
+		want := (w.queue.Len() + w.running() + w.load.slots() - 1) / w.load.slots()
+		w.launch(min(want, deployed().Max) - len(w.alive))
+	}
+	return r
+}
+
+// score is a rule's result for one workload.
+type score struct {
+	Result
+	cost        float64 // over the bound
+	latency     float64 // the mean over its bound, with the shortest boot added to both
+	unused      float64 // instances that never had a job
+	busiestHour int     // most launches within an hour
+	linger      float64 // seconds from the last job to the last decision with a live instance
+}
+
+func measure(load Workload, rule Rule, seed int64) (s score) {
+	decide := rule.decide
+	rule.decide = func(w *simulation) {
+		decide(w)
+		if len(w.alive) > 0 {
+			s.linger = w.now - w.lastJobEnd
+		}
+	}
+	w, bound := simulate(load, rule, seed), load.Bound()
+	s.Result = w.result
+	s.cost = s.Dollars / bound.Dollars
+	s.latency = (s.Mean + minBoot) / (bound.Mean + minBoot)
+	first := 0
+	for i, m := range w.all {
+		if m.leasedAt.IsZero() {
+			s.unused++
+		}
+		for m.launched-w.all[first].launched >= 3600 {
+			first++
+		}
+		s.busiestHour = max(s.busiestHour, i-first+1)
+	}
+	return s
+}
