@@ -40,6 +40,10 @@ type Dispatch struct {
 
 	// Starts has the recent job starts of each rate-limited kind, for a peer that has missed some.
 	Starts map[string][]jobs.Starts `json:"starts,omitempty"`
+
+	// VacantWorkers names the fleet's workers that have a free slot, grouped by the jobs that they ask for. Release 0.9.0
+	// neither sends nor reads it.
+	VacantWorkers map[string][]string `json:"vacant_workers,omitempty"`
 }
 
 // SetDispatcher replaces Config.Dispatcher, before the engine serves.

@@ -55,6 +55,10 @@ func (d *Dispatcher) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.T
 	queue := d.queues.acquire(in)
 	defer d.queues.release(queue)
 	w := &waiter{query: q, done: make(chan struct{}), isExpired: q.Wait <= 0}
+	if in.role == roleFleet {
+		end := d.workers.beginFleetRequest(in, w)
+		defer end()
+	}
 	queue.add(w)
 	d.await(ctx, queue, w)
 	if len(w.leases) > 0 {
@@ -239,7 +243,7 @@ func (d *Dispatcher) Report(ctx context.Context, reports []jobs.TaskReport) ([]j
 			d.retryDispute(o, o.Task.Group)
 		}
 	}
-	d.workers.recordOutcomes(callerOf(ctx), committed)
+	d.workers.recordOutcomes(ctx, committed)
 	for i := range out {
 		if out[i].Err != nil {
 			continue

@@ -213,6 +213,7 @@ func (d *Dispatcher) localReport() (peersync.Dispatch, error) {
 	ours.KnownVersion = theirs.WorkersVersion
 	ours.WorkersVersion, ours.Workers = d.workers.exportOffers(theirs.KnownVersion)
 	ours.OmitsWorkers = ours.WorkersVersion == theirs.KnownVersion
+	ours.VacantWorkers = d.workers.vacantWorkers(d.now())
 	return ours, err
 }
 

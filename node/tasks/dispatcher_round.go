@@ -11,7 +11,7 @@ import (
 // maxGrants bounds the leases of a round, and so of a commit and of a request.
 const maxGrants = 256
 
-// round matches the waiters of a queue with ready jobs, in order of arrival. Whatever the number of
+// round matches the waiters of a queue with ready jobs, in order of arrival or in a fleetOrder. Whatever the number of
 // waiters, a round is one search, one request to the peer and one commit.
 type round struct {
 	roundResult
@@ -67,6 +67,11 @@ func (d *Dispatcher) runRound(ctx context.Context, q *waitQueue) {
 		r.hasSkipped = true
 		return
 	}
+	if q.role == roleFleet {
+		r.choice.order = d.workers.currentOrder(ctx, r.choice.now)
+		r.choice.order.sort(arrived)
+		q.setOrder(r.choice.order)
+	}
 	r.match(ctx, arrived, idle > 0)
 	r.commit(ctx)
 }
@@ -81,8 +86,8 @@ func (r *round) failWaiters(arrived []*waiter, err error) {
 	}
 }
 
-// match chooses jobs for the idle waiters, if searchIdle is set, and then for the arrived waiters. It stops when the
-// jobs run out, so waiters beyond the first few cost nothing.
+// match chooses jobs for the idle waiters, if searchIdle is set, and then for the arrived waiters, unless a fleetOrder
+// puts those first. It stops when the jobs run out, so waiters beyond the first few cost nothing.
 func (r *round) match(ctx context.Context, arrived []*waiter, searchIdle bool) {
 	all := jobs.LeaseQuery{Owner: r.queue.owner}
 	var err error
@@ -106,7 +111,8 @@ func (r *round) match(ctx context.Context, arrived []*waiter, searchIdle bool) {
 			}
 		}
 		var w *waiter
-		if !searchIdle {
+		isArrivedFirst := len(arrived) > 0 && r.queue.precedesIdle(arrived[0])
+		if !searchIdle || isArrivedFirst {
 			w, arrived = arrived[0], arrived[1:]
 		} else if w = r.queue.takeIdle(); w != nil {
 			r.held = append(r.held, w)
@@ -180,6 +186,8 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 				r.unserved[capacity{q.Worker, q.Has}] = err == nil
 			}
 			return nil
+		case r.leavesToEarlierWorker(ctx, &q, j):
+			return nil // the waiter keeps its slot for this job, rather than take a less urgent one
 		case r.choice.isForSubmitter(j) || d.leases.AwaitsRoom(j.ID) || !d.mayLease(j.ID) || !r.choice.admit(q.Worker, j) || !r.reserve(j):
 			r.hasSkipped = true // the job is skipped for all waiters
 		default:
@@ -190,6 +198,18 @@ func (r *round) serve(ctx context.Context, w *waiter) error {
 		}
 	}
 	return nil
+}
+
+// leavesToEarlierWorker reports whether a job waits for a worker that precedes q's, and so all later waiters, in the
+// fleetOrder. If so, it schedules a round for the end of that wait.
+func (r *round) leavesToEarlierWorker(ctx context.Context, q *jobs.LeaseQuery, j *store.ReadyJob) bool {
+	wait := r.choice.placementWait(ctx, q, j)
+	if wait == 0 {
+		return false
+	}
+	r.hasSkipped = true
+	r.wakeWithin(wait)
+	return true
 }
 
 func claimOf(j *store.ReadyJob) jobs.Claim { return jobs.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1} }

@@ -144,13 +144,14 @@ type waitQueue struct {
 	// turn holds a token while a round is due and none is running. The receiver must run the round.
 	turn chan struct{}
 
-	mu             sync.Mutex // guards the rest
-	arrived        list.List  // waiters for which no round has searched
-	idle           list.List  // waiters for which a round found nothing
-	isRunning      bool       // a round is running, or turn has the token
-	idleNeedSearch bool       // the idle waiters need another search
-	isEmpty        bool       // no job was ready in the last round, nor has become ready since
-	isPolling      bool       // a timer will call notify
+	mu             sync.Mutex  // guards the rest
+	arrived        list.List   // waiters for which no round has searched
+	idle           list.List   // waiters for which a round found nothing
+	order          *fleetOrder // the order of idle; if nil, the longest wait comes first
+	isRunning      bool        // a round is running, or turn has the token
+	idleNeedSearch bool        // the idle waiters need another search
+	isEmpty        bool        // no job was ready in the last round, nor has become ready since
+	isPolling      bool        // a timer will call notify
 
 	wakeTimer *time.Timer // calls notify after roundResult.wakeAfter; nil until needed
 }
@@ -188,7 +189,40 @@ func (q *waitQueue) park(w *waiter) {
 		close(w.done)
 		return
 	}
-	w.in, w.at = &q.idle, q.idle.PushBack(w)
+	if last := q.idle.Back(); last == nil || !q.order.precedes(w, last.Value.(*waiter)) {
+		w.in, w.at = &q.idle, q.idle.PushBack(w)
+		return
+	}
+	next := q.idle.Front() // the workers that get jobs, and so ask most often, are near the front
+	for !q.order.precedes(w, next.Value.(*waiter)) {
+		next = next.Next()
+	}
+	w.in, w.at = &q.idle, q.idle.InsertBefore(w, next)
+}
+
+// setOrder sorts the idle waiters, if the order is new.
+func (q *waitQueue) setOrder(o *fleetOrder) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.order == o {
+		return
+	}
+	q.order = o
+	var idle []*waiter
+	for e := q.idle.Front(); e != nil; e = e.Next() {
+		idle = append(idle, e.Value.(*waiter))
+	}
+	o.sort(idle)
+	for _, w := range idle {
+		q.idle.MoveToBack(w.at)
+	}
+}
+
+// precedesIdle reports whether an arrived waiter is served before the first idle one.
+func (q *waitQueue) precedesIdle(w *waiter) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.idle.Len() > 0 && q.order.precedes(w, q.idle.Front().Value.(*waiter))
 }
 
 // expire ends a wait once at least one round has searched for the waiter.
@@ -227,7 +261,7 @@ func (q *waitQueue) beginRound(limit int) (arrived []*waiter, idle int) {
 	return arrived, idle
 }
 
-// takeIdle takes the waiter that has been idle longest, or returns nil.
+// takeIdle takes the first idle waiter, or returns nil.
 func (q *waitQueue) takeIdle() *waiter {
 	q.mu.Lock()
 	defer q.mu.Unlock()

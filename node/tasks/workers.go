@@ -58,6 +58,10 @@ type Workers struct {
 	recordUsage jobs.QuotaUsage
 	holders     *holderTable
 
+	vacancies map[fleetKey]vacancy
+	streaks   map[string]failureStreak // by worker of the fleet
+	order     *fleetOrder              // nil if it must be rebuilt
+
 	enforced   map[string]string // the quarantined workers at the last enforceQuarantine
 	enforcedAt time.Time
 }
@@ -81,6 +85,8 @@ func newWorkers(cfg *Config, catalog *Catalog, peer *peerView) *Workers {
 		requests:     map[workerKey]int{},
 		records:      map[recordKey]*record{},
 		holders:      new(holderTable),
+		vacancies:    map[fleetKey]vacancy{},
+		streaks:      map[string]failureStreak{},
 	}
 }
 

@@ -38,7 +38,8 @@ const (
 type chooser struct {
 	workers *Workers
 	now     time.Time
-	queue   *jobFilter // the workers' job filter; nil for a submitter
+	queue   *jobFilter  // the workers' job filter; nil for a submitter
+	order   *fleetOrder // nil unless the workers are the fleet's
 
 	best      map[rankKey]rank // caches the best rank that any worker or submitter has for a job
 	hasOthers map[othersKey]bool

@@ -20,9 +20,10 @@ type holder struct {
 // holderTable has the holders of both nodes. It is read from the store, so it survives a restart, and is
 // not modified afterwards. The zero value is empty.
 type holderTable struct {
-	readAt time.Time
-	byKind map[string][]holder  // without the runs that execute their own jobs
-	seenAt map[string]time.Time // by worker
+	readAt  time.Time
+	byKind  map[string][]holder  // without the runs that execute their own jobs
+	seenAt  map[string]time.Time // by worker
+	running map[string]int       // the number of leases, by worker
 }
 
 // refreshHolders reads the holders, at most once per holdersInterval. A holder stays for activeWindow after
@@ -34,7 +35,7 @@ func (ws *Workers) refreshHolders(ctx context.Context, now time.Time) {
 	if now.Sub(old.readAt).Abs() < holdersInterval {
 		return
 	}
-	next := &holderTable{readAt: now, byKind: map[string][]holder{}, seenAt: map[string]time.Time{}}
+	next := &holderTable{readAt: now, byKind: map[string][]holder{}, seenAt: map[string]time.Time{}, running: map[string]int{}}
 	isAdded := map[workerKey]bool{}
 	var usage jobs.QuotaUsage
 	add := func(h holder) {
@@ -50,6 +51,7 @@ func (ws *Workers) refreshHolders(ctx context.Context, now time.Time) {
 	err := ws.taskTable.EachLease(ctx, func(kind, owner string, task *jobs.Task) {
 		if !task.IsRun(task.Worker) {
 			add(holder{workerKey{kind, owner, task.Worker}, task.Since, now})
+			next.running[task.Worker]++
 		}
 	})
 	if err != nil {

@@ -106,8 +106,8 @@ func (ws *Workers) deleteRecord(key recordKey) {
 }
 
 // recordOutcomes clears a worker's record on a success, and adds failures that await a retry (phase Paused).
-func (ws *Workers) recordOutcomes(caller string, outcomes []jobs.Outcome) {
-	now := ws.now()
+func (ws *Workers) recordOutcomes(ctx context.Context, outcomes []jobs.Outcome) {
+	now, caller := ws.now(), callerOf(ctx)
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	for i := range outcomes {
@@ -125,6 +125,9 @@ func (ws *Workers) recordOutcomes(caller string, outcomes []jobs.Outcome) {
 		last := o.Task.Tries[len(o.Task.Tries)-1]
 		if o.Task.IsRun(last.Worker) { // the worker is the submitting "workmanager run", which chooses its own jobs
 			continue
+		}
+		if jobs.IsFleetWorker(ctx) {
+			ws.recordFleetAttempt(&last, now)
 		}
 		key := recordKeyOf(last.Worker, o.Job.Owner, o.Job.Kind, o.Task)
 		r, failed := ws.records[key], failure{id: o.Job.ID, start: last.At, end: last.End()}

@@ -1,0 +1,157 @@
+//go:build !race
+
+package pairtest
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// placementCase is a stream of jobs, submitted at random nodes, for four workers that start at alternating nodes.
+type placementCase struct {
+	name          string
+	gap, duration time.Duration
+	burst         int  // jobs before the stream
+	isOutside     bool // the workers are not the fleet's
+	isBroken      bool // the first worker fails each job at once
+	badEvery      int  // if not 0, every such job fails on any worker
+	retries       int
+
+	wantWorkers int // how many get jobs in the second half of the stream
+}
+
+const (
+	placedJobs     = 48
+	placementSlots = 4
+)
+
+func TestPrograms_fleetWorkersAreFilledOneAfterAnother(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for seed, c := range []placementCase{
+		{name: "after a burst", gap: 410 * ms, duration: 1000 * ms, burst: 20, wantWorkers: 1},
+		{name: "load for two", gap: 410 * ms, duration: 2300 * ms, burst: 16, wantWorkers: 2},
+		{name: "short jobs", gap: 130 * ms, duration: 5 * ms, wantWorkers: 1},
+		{name: "sparse jobs", gap: 5300 * ms, duration: 5 * ms, wantWorkers: 1},
+		{name: "some bad jobs", gap: 410 * ms, duration: 1000 * ms, badEvery: 4, wantWorkers: 1},
+		{name: "broken worker", gap: 410 * ms, duration: 5 * ms, isBroken: true, wantWorkers: 1},
+		{name: "broken worker and retries", gap: 410 * ms, duration: 1000 * ms, isBroken: true, retries: 1, wantWorkers: 1},
+		{name: "other workers take turns", gap: 410 * ms, duration: 1000 * ms, isOutside: true, wantWorkers: 4},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			err := runVirtualPair(t, seed, func(p *virtualPair) { c.run(t, p) })
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func (c *placementCase) run(t *testing.T, p *virtualPair) {
+	t.Helper()
+	submit := func(o jobs.Order) {
+		_, err := single(pick(p.rng, p.nodes()...).tasks.Dispatcher.Submit(p.ctx, []jobs.Order{o}, jobs.AckDefault))
+		p.must(err)
+	}
+	program := jobs.Program{ID: jobs.ID{0xff}, Name: "k", Version: "1", Command: []string{"cat"}}
+	registration, err := program.Order(nil)
+	p.must(err)
+	submit(registration)
+
+	ctx, cancel := context.WithCancel(p.ctx)
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	defer cancel()
+	for i := range 4 {
+		workers.Go(func() { c.work(ctx, p, i) })
+		p.sleep(700 * time.Millisecond)
+	}
+	for i := range c.burst {
+		submit(jobs.Order{ID: jobs.ID{1, byte(i)}, Action: jobs.Action{Kind: "k"}})
+	}
+	for i := range placedJobs {
+		submit(jobs.Order{ID: jobs.ID{2, byte(i)}, Action: jobs.Action{Kind: "k"}, Retries: c.retries})
+		p.sleep(c.gap)
+	}
+	p.sleep(c.duration + time.Second)
+
+	used, failed := map[string]int{}, 0
+	var waited time.Duration
+	for i := range placedJobs {
+		row := p.x.row(&programJob{id: jobs.ID{2, byte(i)}})
+		task, _, err := p.x.store.TaskTable.Task(p.ctx, row.ID)
+		p.must(err)
+		p.require(row.Ended(), "job %d is open", i)
+		if row.Rank == jobs.Failed {
+			failed++
+		}
+		if i >= placedJobs/2 {
+			used[task.Tries[0].Worker]++
+			waited += task.Tries[0].At.Sub(row.CreatedAt)
+		}
+	}
+	meanWait := waited / (placedJobs / 2)
+	t.Logf("jobs by worker: %v; mean wait: %v; failed: %d", used, meanWait, failed)
+	p.require(len(used) == c.wantWorkers, "%d workers got jobs, want %d", len(used), c.wantWorkers)
+	p.require(meanWait < 75*time.Millisecond, "the jobs wait too long")
+	p.require(!c.isBroken || failed <= 6, "the broken worker failed more than three jobs at each node")
+	p.require(c.retries == 0 || failed == 0, "a retry went to the broken worker")
+}
+
+// work leases jobs as "workmanager worker" does: for all free slots at once, and at the other node after an empty poll.
+func (c *placementCase) work(ctx context.Context, p *virtualPair, index int) {
+	name := fmt.Sprint("w", index)
+	if c.isOutside {
+		ctx = jobs.WithWorker(ctx, name)
+	} else {
+		ctx = jobs.WithFleetWorker(ctx, name)
+	}
+	busy := make(chan struct{}, placementSlots)
+	var running sync.WaitGroup
+	defer running.Wait()
+	for at := index; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+		busy <- struct{}{} // waits for a free slot
+		<-busy
+		n := p.nodes()[at%2]
+		query := jobs.LeaseQuery{Worker: name, TTL: time.Minute, Wait: 5 * time.Second, Max: placementSlots - len(busy)}
+		leases, _ := n.tasks.Dispatcher.LeaseMany(ctx, query) // an error counts as an empty poll
+		if len(leases) == 0 {
+			at++
+		}
+		for _, l := range leases {
+			busy <- struct{}{}
+			running.Go(func() {
+				if err := c.execute(ctx, n, &l); err != nil {
+					p.logf("%s cannot report: %v", name, err)
+				}
+				<-busy
+			})
+		}
+	}
+}
+
+func (c *placementCase) execute(ctx context.Context, n *virtualNode, l *jobs.TaskLease) error {
+	report := jobs.TaskReport{Ticket: l.Ticket}
+	switch {
+	case c.isBroken && l.Task.Worker == "w0":
+		report.Error = "broken worker"
+	case c.badEvery > 0 && int(l.Job.ID[1])%c.badEvery == 0:
+		report.Error = "bad input"
+	default:
+		time.Sleep(c.duration)
+		output, err := n.tasks.Blobs.Receive(ctx, bytes.NewReader(nil))
+		if err != nil {
+			return err
+		}
+		defer output.Release()
+		report.Output = output
+	}
+	_, err := single(n.tasks.Dispatcher.Report(ctx, []jobs.TaskReport{report}))
+	return err
+}
