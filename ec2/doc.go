@@ -26,7 +26,7 @@
 //	programs.go   the demand of program jobs, and the instance types that fit them
 //	handlers.go   the demand of handler programs, less what workers outside the fleet can do
 //	kindlimit.go  the cap on demand from a kind's concurrency or rate limit
-//	standby.go    the worker that stays while the hourly limit prevents its replacement
+//	standby.go    the workers that stay for a stream of short jobs, or because of the hourly limit
 //	explain.go    the sentence that explains a decision
 //	unfit.go      the reasons why nothing is launched for a queued job
 //

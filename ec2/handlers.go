@@ -71,7 +71,7 @@ func (p *planner) planHandlers() {
 		if k.Handler == nil || p.in.LeaderLacksHandlers {
 			continue
 		}
-		rest, isNeeded := p.fleetWorkOf(k)
+		rest, _ := p.fleetWorkOf(k)
 		if slices.ContainsFunc(rest.Queued, fits) {
 			p.claimAllowance(k.Handler)
 			if f := p.in.blockingFailure(k.Handler); f != nil {
@@ -79,9 +79,6 @@ func (p *planner) planHandlers() {
 			} else {
 				p.retireUnableToServe(k.Handler)
 			}
-		}
-		if isNeeded && p.now.Sub(k.ActiveAt) < p.cfg.longIdle() {
-			p.reserveForShortJobs(k)
 		}
 	}
 	for _, version := range p.in.Awaited {
@@ -124,19 +121,6 @@ func (p *planner) planTrial(version *jobs.Program, f *VersionFailure) {
 	if i >= 0 && len(p.active) >= p.cfg.Max {
 		p.retire(p.active[i], "%s, and a trial needs its slot", p.active[i].whyCannotServe(version))
 		p.active = slices.Delete(p.active, i, i+1)
-	}
-}
-
-// reserveForShortJobs keeps one machine until its idle timeout. Short jobs start and end between two decisions, so the
-// machine would otherwise seem surplus, and the next job would launch another.
-func (p *planner) reserveForShortJobs(k *Program) {
-	i := slices.IndexFunc(p.active, func(m *Machine) bool { return m.canServe(k.Handler) })
-	if i < 0 || p.programs.reserved[p.active[i].ID] {
-		return
-	}
-	p.programs.reserved[p.active[i].ID] = true
-	if len(k.Queued)+len(k.Running) == 0 {
-		p.addReason("%s is kept for the next jobs of kind %s", p.active[i].ID, k.Kind)
 	}
 }
 

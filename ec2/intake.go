@@ -25,14 +25,16 @@ type kindArrivals struct {
 	steady, shortTerm Arrivals
 	jobs              int64           // number of ended, running and queued jobs at the last call
 	means             []time.Duration // latest mean durations, oldest first
+	needs             jobs.Needs      // see Program.Needs
+	activeAt          time.Time       // see Program.ActiveAt
 
-	// The remaining fields are for a kind with a handler program. See Program.ActiveAt and Program.QueuedSince.
-	activeAt, queuedSince time.Time
-	outside               map[string]int // by worker outside the fleet: the most jobs it was seen to run at once
+	// The remaining fields are for a kind with a handler program. See Program.QueuedSince.
+	queuedSince time.Time
+	outside     map[string]int // by worker outside the fleet: the most jobs it was seen to run at once
 }
 
-// Programs counts the jobs that arrived since the last call. It returns the kinds that have open jobs, and the kinds
-// with a handler program that had open jobs within longIdle.
+// Programs counts the jobs that arrived since the last call. It returns the kinds that have open jobs, and those
+// that were active within longIdle.
 func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []Program) {
 	kinds := make(map[string]*kindArrivals, len(backlog))
 	for _, b := range backlog {
@@ -53,9 +55,17 @@ func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []
 			median = slices.Sorted(slices.Values(k.means))[len(k.means)/2]
 		}
 		k.jobs, kinds[b.Kind] = all, k
-		p := Program{ProgramBacklog: b, Rate: cmp.Or(k.steady.Rate(now), k.shortTerm.Rate(now)), Usual: median}
+		if arrived > 0 || b.Handler != nil && all > b.Ended {
+			k.activeAt = now
+		}
+		if len(b.Running) > 0 {
+			k.needs = b.Running[0].Needs
+		} else if len(b.Queued) > 0 {
+			k.needs = b.Queued[0].Needs
+		}
+		p := Program{ProgramBacklog: b, Rate: cmp.Or(k.steady.Rate(now), k.shortTerm.Rate(now)), Usual: median, Needs: k.needs, ActiveAt: k.activeAt}
 		if b.Handler != nil {
-			k.observeHandlerKind(now, &p, arrived > 0 || all > b.Ended)
+			k.observeHandlerKind(now, &p)
 		}
 		isOpen := all > b.Ended || len(b.Running) > 0 || b.Unserved.Count > 0
 		if isOpen || now.Sub(p.ActiveAt) < longIdle {
@@ -67,16 +77,13 @@ func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []
 }
 
 // observeHandlerKind sets the fields of p that are for a kind with a handler program.
-func (k *kindArrivals) observeHandlerKind(now time.Time, p *Program, isActive bool) {
-	if isActive {
-		k.activeAt = now
-	}
+func (k *kindArrivals) observeHandlerKind(now time.Time, p *Program) {
 	if len(p.Queued) == 0 {
 		k.queuedSince = time.Time{}
 	} else if k.queuedSince.IsZero() {
 		k.queuedSince = now
 	}
-	p.ActiveAt, p.QueuedSince = k.activeAt, k.queuedSince
+	p.QueuedSince = k.queuedSince
 
 	// Workers do not announce their concurrency, so it is inferred from the jobs that they hold.
 	held := map[string]int{}

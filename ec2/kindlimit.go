@@ -9,6 +9,7 @@ import "math"
 type demand struct {
 	load                       *load
 	share                      float64 // fraction of a machine that one job occupies
+	count                      float64 // jobs that are open, or expected within the drain time
 	due, variance, parallelism float64 // see the fields of load
 }
 
@@ -67,9 +68,10 @@ func (w *limitedWork) slotsOf(k *Program) float64 {
 // capDemands scales demands down to what the given number of slots can do within drainTime, which is in seconds.
 // It reports whether there are more jobs than slots.
 func capDemands(demands []demand, slots, drainTime float64) bool {
-	var count, seconds float64
+	var count, open, seconds float64
 	for _, d := range demands {
-		count += d.parallelism / d.share
+		count += d.count
+		open += d.parallelism / d.share
 		seconds += d.due / d.share
 	}
 	if count <= slots+epsilon {
@@ -79,7 +81,7 @@ func capDemands(demands []demand, slots, drainTime float64) bool {
 	allowed := slots * drainTime * (1 - epsilon)
 	for i := range demands {
 		d := &demands[i]
-		d.parallelism *= slots / count
+		d.parallelism *= min(slots/open, 1)
 		if seconds > allowed {
 			d.due *= allowed / seconds
 			d.variance = 0 // no burst can exceed the limit

@@ -38,14 +38,16 @@ const (
 
 // Plan decides which machines to launch and end. It is the whole policy, and a pure function. It applies four rules in
 // order. First, it ends the machines that are lost, without a slot, silent, quarantined or too old. Second, it
-// launches enough machines to do the work within the drain time, as far as the limits allow. Third, it drains the
-// machines that have not been needed for a minute. Last, it gives each idle worker an idle timeout.
+// launches enough machines to do the work within the drain time, as far as the open jobs can occupy them and the limits
+// allow. Third, it drains the machines that have not been needed for a minute. Last, it gives each idle worker an idle
+// timeout.
 func Plan(now time.Time, cfg Config, in *Input) Decision {
 	p := planner{now: now, cfg: cfg, in: in, out: Decision{At: now, MaxNow: cfg.Max}}
 	p.sortMachines()
 	p.findRunning()
 	p.removeUnusable()
 	p.planHandlers()
+	p.reserveForStreams()
 	p.computeDemand()
 	p.planLaunches()
 	p.chooseStandby()
@@ -71,6 +73,8 @@ type Input struct {
 	Capped float64
 	// Rate is the steady arrival rate of work, in lane-seconds per second.
 	Rate float64
+	// ArrivedAt is when a hash job last arrived.
+	ArrivedAt time.Time
 	// Lanes is the expected number of lanes of a new worker.
 	Lanes float64
 	Boot  time.Duration // expected time from a launch to the worker's first lease
@@ -97,7 +101,7 @@ type Input struct {
 	// the peer are unknown here, so no machine that may have such a worker is ended.
 	PeerAway bool
 
-	// Programs has the kinds with open jobs, and the kinds with a handler program that recently had some.
+	// Programs has the kinds with open jobs, and those that were recently active.
 	Programs []Program
 	// Shapes has the resources of the instance types that the slots use.
 	Shapes Shapes
@@ -238,6 +242,7 @@ type planner struct {
 	lanes        float64 // mean number of lanes per worker
 	running      int64   // number of hash jobs that the active workers are computing
 	unregistered int     // launches that this decision counts as never registered
+	hasStream    bool    // jobs for the fleet arrived recently, although none may be open now
 	reasons      []string
 	programs     programDemand
 }
@@ -409,7 +414,8 @@ func (p *planner) computeDemand() {
 		p.out.Capacity += s * max(0, left.Seconds())
 	}
 	p.out.Have = len(p.active)
-	p.out.Work = p.in.Capped + p.in.Rate*t.Seconds()
+	// Expected jobs mostly replace open ones, so they justify at most half a worker beyond a lane for each open job.
+	p.out.Work = min(p.in.Capped+p.in.Rate*t.Seconds(), (float64(p.in.Jobs)+p.lanes/2)*t.Seconds())
 	p.countPrograms()
 	p.out.Want = ceil(p.out.Work / (p.lanes * t.Seconds()))
 }
@@ -422,7 +428,8 @@ func (p *planner) planLaunches() {
 	p.out.Capacity = max(0, p.out.Capacity-taken*p.lanes*t.Seconds())
 	if p.out.Work > p.out.Capacity {
 		m = ceil((p.out.Work - p.out.Capacity) / (p.lanes * max(p.cfg.minAge(), t-p.in.Boot).Seconds()))
-		m = min(m, ceil((float64(p.in.Jobs)+math.Ceil(p.in.Rate*t.Seconds()))/p.lanes+max(0, p.programs.common.parallelism+taken-epsilon))-n)
+		// A machine that the open jobs leave empty would end at its idle timeout, and be launched again.
+		m = min(m, ceil(float64(p.in.Jobs)/p.lanes+max(0, p.programs.common.parallelism+taken-epsilon))-n)
 	}
 	common := max(m, p.cfg.Min-n-len(restricted), 0)
 	if p.programs.extraLaunchReason != "" {
@@ -430,6 +437,9 @@ func (p *planner) planLaunches() {
 		p.addReason("%s", p.programs.extraLaunchReason)
 	}
 	if m = common + missing; m == 0 {
+		if p.out.Want > n {
+			p.addReason("nothing is launched for jobs that are only expected")
+		}
 		return
 	}
 	limit := func(held Limit, allowed int, format string, args ...any) {
@@ -525,6 +535,9 @@ func (p *planner) countNeeded() int {
 			required++
 		}
 	}
+	if p.hasStream {
+		required = max(required, 1)
+	}
 	return max(p.out.Want, ceil(float64(p.running)/p.lanes+max(0, p.programs.running-epsilon)), p.cfg.Min, required)
 }
 
@@ -542,8 +555,12 @@ func (p *planner) drainSurplus() {
 	if p.out.SurplusSince = p.in.SurplusSince; p.out.SurplusSince.IsZero() {
 		p.out.SurplusSince = p.now
 	}
-	if left := p.cfg.hold() - p.now.Sub(p.out.SurplusSince); left > 0 {
+	hold := max(p.cfg.hold(), p.holdForHourlyLimit())
+	if left := hold - p.now.Sub(p.out.SurplusSince); left > 0 {
 		p.addReason("a surplus of %s is drained in %s", jobs.Plural(surplus, "worker"), seconds(left))
+		if hold > p.cfg.hold() {
+			p.addReason("spare workers stay longer to save launches, since --max-launches-per-hour is %d", p.cfg.HourLimit())
+		}
 		return
 	}
 	if p.in.PeerAway {
@@ -589,16 +606,20 @@ func (p *planner) setIdleTimeouts() {
 		if m.Worker == nil || m.Worker.Leases > 0 || p.isRunningProgram(m) {
 			continue
 		}
+		var hold time.Duration
+		if m.isHealthy() {
+			hold = p.holdForHourlyLimit()
+		}
 		switch {
 		case m == p.standby:
 			p.keepStandby()
-		case surplus > 0:
+		case surplus > 0 && !p.programs.reserved[m.ID]:
 			surplus--
-			p.out.Idle[m.ID] = p.cfg.shortIdle()
+			p.out.Idle[m.ID] = max(p.cfg.shortIdle(), hold)
 		case len(p.active) <= p.cfg.Min:
 			p.out.Idle[m.ID] = 0
 		default:
-			p.out.Idle[m.ID] = p.cfg.longIdle()
+			p.out.Idle[m.ID] = max(p.cfg.longIdle(), hold)
 		}
 	}
 }

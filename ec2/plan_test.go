@@ -104,7 +104,8 @@ func TestPlan(t *testing.T) {
 				m.DrainAt = noon.Add(-time.Second)
 				in.Machines, in.Slots = []Machine{m}, in.Slots[:2]
 			}, "launch 1", "--max-workers is 2"},
-		"work that keeps coming in": {func(_ *Config, in *Input) { in.Rate = 40 }, "launch 0, launch 1, launch 2, launch 3", ""},
+		"work that keeps coming in": {func(_ *Config, in *Input) { in.Rate = 40; backlog(in, 64, 1) }, "launch 0, launch 1, launch 2, launch 3", ""},
+		"expected work alone":       {func(_ *Config, in *Input) { in.Rate = 40 }, "", ""},
 		"a drain time below three boots is raised": {
 			func(c *Config, in *Input) { c.Drain = time.Minute; in.Jobs, in.Queued, in.Capped = 600, 600, 6000 }, "launch 0, launch 1, launch 2", "launch 3: the backlog needs 2 workers; the boot time calls for 1 more"},
 		"least workers": {func(c *Config, _ *Input) { c.Min = 2 }, "launch 0, launch 1", "--min-workers is 2"},

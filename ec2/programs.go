@@ -29,11 +29,12 @@ const (
 // Program is the backlog and arrival rate of one kind of program job.
 type Program struct {
 	jobs.ProgramBacklog
-	Rate  float64       // arriving jobs per second
-	Usual time.Duration // typical duration of an arriving job
+	Rate     float64       // arriving jobs per second
+	Usual    time.Duration // typical duration of an arriving job
+	Needs    jobs.Needs    // needs of the job that was last seen open
+	ActiveAt time.Time     // when a job last arrived or, for a kind with a Handler, was open
 
 	// The remaining fields are for a kind with a Handler.
-	ActiveAt     time.Time // when a job last arrived or was open
 	QueuedSince  time.Time // when the queue last became non-empty; zero while it is empty
 	OutsideSlots int       // jobs that workers outside the fleet can run at once
 }
@@ -101,7 +102,7 @@ type load struct {
 	types       []string
 	due         float64 // machine-seconds needed within the drain time
 	variance    float64 // variance of the number of machines that arrivals keep busy
-	parallelism float64 // the most machines that the jobs could keep busy at once
+	parallelism float64 // the most machines that the open jobs could keep busy at once
 }
 
 // programDemand is the planner's state for program jobs.
@@ -221,7 +222,10 @@ func (p *planner) countKind(k *Program, fleet map[string]*Machine, busySeconds m
 			due *= queuedWeight
 		}
 		share := machines / float64(count)
-		demands = append(demands, demand{load: l, share: share, due: machines*min(due, t) + steady, variance: steady / t * share, parallelism: machines * (1 + arrivalsPerJob)})
+		demands = append(demands, demand{
+			load: l, share: share, count: float64(count) * (1 + arrivalsPerJob),
+			due: machines*min(due, t) + steady, variance: steady / t * share, parallelism: machines,
+		})
 		p.programs.seconds += machines * each
 		busySeconds[on.ID] = max(busySeconds[on.ID], each)
 	}
@@ -310,12 +314,13 @@ func (p *planner) planRestrictedSlots() (missing int, slots []Slot, taken float6
 				used[m], have = true, have+1
 			}
 		}
-		taken += min(float64(have), l.due/t)
+		taken += min(float64(have), l.due/t, l.parallelism)
+		launches := max(0, min(want, ceil(l.parallelism-epsilon))-have)
 		candidates := slices.DeleteFunc(slices.Clone(p.in.Slots), func(s Slot) bool { return !slices.Contains(l.types, s.Type) })
-		for _, s := range pickFreeSlots(candidates, p.occupied, want-have) {
+		for _, s := range pickFreeSlots(candidates, p.occupied, launches) {
 			slots, p.occupied[s.Slot] = append(slots, s), true
 		}
-		missing += want - have
+		missing += launches
 		p.addReason("%s wanted for jobs that only %s can run", jobs.Plural(want, "machine"), strings.Join(l.types, " or "))
 	}
 	return missing, slots, taken

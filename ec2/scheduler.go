@@ -119,6 +119,7 @@ type Scheduler struct {
 type estimates struct {
 	arrivals     Arrivals
 	arrived      jobs.Work // Demand.Arrived at the last step
+	arrivedAt    time.Time // when arrived last grew
 	arrivedKnown bool      // arrived has been read at least once
 	lanes, rate  float64   // a worker's mean lanes and iterations per second
 	boot         time.Duration
@@ -373,6 +374,7 @@ func (s *Scheduler) recordNoDecision(now time.Time, leads bool, err error) error
 func (s *Scheduler) countArrivals(now time.Time, d Demand) {
 	if grown := d.Arrived.Float() - s.est.arrived.Float(); s.est.arrivedKnown && grown > 0 {
 		s.est.arrivals.Add(now, grown/s.laneRate())
+		s.est.arrivedAt = now
 	}
 	s.est.arrived, s.est.arrivedKnown = d.Arrived, true
 }
@@ -439,7 +441,7 @@ func (s *Scheduler) buildInput(now time.Time, d Demand) Input {
 		Unregistered: s.failures.unregistered, Unhealthy: s.failures.unhealthy, LaunchesLastHour: len(s.counts.lastHour), Spent: spent, PausedUntil: s.paused.until, Pause: s.paused.why, PeerAway: s.peer.isUnreachable,
 		Programs: s.programs.backlog, Shapes: s.shapes(), WithoutPrograms: s.programs.withoutPrograms,
 		Failures: s.versions.failures(), LeaderLacksHandlers: s.leaderLacksHandlers(),
-		Allowed: s.allowance.eligibleVersions(now),
+		Allowed: s.allowance.eligibleVersions(now), ArrivedAt: s.est.arrivedAt,
 	}
 	foreign := s.foreignWorkers(now)
 	// A worker on an instance that is not listed yet will try the awaited versions, so no launch is needed.

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"workmanager/jobs"
 )
 
 func TestNextLaunchAt_isWhenTheCountFallsBelowANonZeroLimit(t *testing.T) {
@@ -67,5 +69,59 @@ func TestPlan_keepsOneHealthyWorkerOnlyForTheHourlyLimit(t *testing.T) {
 				t.Errorf("idle timeouts %v: %s", d.Idle, d.Why)
 			}
 		})
+	}
+}
+
+func TestPlan_holdsASpareWorkerNearTheHourlyLimitWhileWorkContinues(t *testing.T) {
+	for name, c := range map[string]struct {
+		set  func(c *Config, in *Input)
+		want time.Duration
+	}{
+		"near the limit":      {func(*Config, *Input) {}, maxHold},
+		"far from it":         {func(_ *Config, in *Input) { in.LaunchesLastHour = 2 }, shortIdle},
+		"limit below maximum": {func(c *Config, in *Input) { c.LaunchesPerHour, in.LaunchesLastHour = 5, 2 }, maxHold},
+		"limit of 0":          {func(c *Config, _ *Input) { c.LaunchesPerHour = -1 }, shortIdle},
+		"work has ended":      {func(_ *Config, in *Input) { in.ArrivedAt = noon.Add(-longIdle) }, shortIdle},
+		"scaled time":         {func(c *Config, _ *Input) { c.TimeScale = 2 }, maxHold / 2},
+	} {
+		cfg := planConfig()
+		in := planInput(cfg)
+		in.LaunchesLastHour, in.ArrivedAt = 25, noon
+		in.SurplusSince = noon.Add(-surplusHoldTime)
+		in.Machines = []Machine{worked(0, time.Hour, 0), worked(1, time.Hour, 0)}
+		c.set(&cfg, in)
+		d := Plan(noon, cfg, in)
+		isKept := told(d) == "" && strings.Contains(d.Why, "--max-launches-per-hour")
+		if d.Idle["i-1"] != c.want || isKept != (c.want > shortIdle) {
+			t.Errorf("%s: idle timeout %v, want %v: %s", name, d.Idle["i-1"], c.want, d.Why)
+		}
+	}
+}
+
+func TestPlan_expectedProgramsKeepAFittingMachineAndLaunchNone(t *testing.T) {
+	large := jobs.Needs{Cores: 4}
+	running := func(n jobs.Needs) []jobs.RunningJob { return []jobs.RunningJob{{Needs: n, Worker: "i-2", Since: noon}} }
+	for name, c := range map[string]struct {
+		backlog jobs.ProgramBacklog
+		want    string
+	}{
+		"every type fits": {jobs.ProgramBacklog{Running: running(jobs.Needs{})}, ""},
+		"one type fits":   {jobs.ProgramBacklog{Running: running(large)}, ""},
+		"limited kind":    {jobs.ProgramBacklog{Running: running(jobs.Needs{}), Limit: &jobs.KindLimit{Concurrency: 2}}, "drain i-0"},
+		"no job is open":  {jobs.ProgramBacklog{}, "drain i-0"},
+	} {
+		cfg := planConfig()
+		in := planInput(cfg)
+		in.Shapes = Shapes{"c7a.large": {Cores: 2}, "c7i.large": large}
+		in.SurplusSince = noon.Add(-surplusHoldTime)
+		for _, slot := range []int{0, 2} {
+			m := worked(slot, time.Hour, 0)
+			m.Offer = cfg.Offer(slot)
+			in.Machines = append(in.Machines, m)
+		}
+		in.Programs = []Program{{ProgramBacklog: c.backlog, Rate: 1, Usual: time.Minute, Needs: large, ActiveAt: noon}}
+		if d := Plan(noon, cfg, in); told(d) != c.want {
+			t.Errorf("%s: %q, want %q: %s", name, told(d), c.want, d.Why)
+		}
 	}
 }
