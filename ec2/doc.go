@@ -64,7 +64,7 @@
 //
 //   - One worker per N queued jobs, like queue-length autoscalers: a count does not
 //     show how long jobs take. Over seven simulated workloads,
-//     cost times latency is 2.3 to 10 times the ideal, and 1.16 times with Plan
+//     cost times latency is 2.3 to 10 times the ideal, and 1.14 times with Plan
 //     ('workmanager simulate fleet --others').
 //   - A lock that elects one leader: tokens are needed anyway, since lists of instances
 //     lag behind, and they suffice. In 1,000 simulated runs with two leaders no slot had

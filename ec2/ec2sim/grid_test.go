@@ -4,9 +4,13 @@ import (
 	"fmt"
 	"math"
 	"math/rand"
+	"os"
 	"slices"
+	"strings"
+	"testing"
 
 	"workmanager/ec2"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // cell is one workload of the grid.
@@ -137,4 +141,107 @@ func measure(load Workload, rule Rule, seed int64) (s score) {
 		s.busiestHour = max(s.busiestHour, i-first+1)
 	}
 	return s
+}
+
+// gridSeed is a seed that the policy was not tuned on.
+const gridSeed = 7
+
+// releasedLatencies returns each cell's score.latency under release 0.9.0.
+func releasedLatencies(t *testing.T) map[string]float64 {
+	text, err := os.ReadFile("testdata/grid-0.9.0.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	latencies := map[string]float64{}
+	for line := range strings.Lines(string(text)) {
+		var name string
+		var latency float64
+		if _, err := fmt.Sscan(line, &name, &latency); err == nil {
+			latencies[name] = latency
+		}
+	}
+	return latencies
+}
+
+// checkCells holds each cell to the aims for a single workload. It returns the scores of the scheduler and of the
+// counting scaler.
+func checkCells(t *testing.T, cells []cell) (ours, theirs []score) {
+	for _, c := range cells {
+		load := c.draw(gridSeed)
+		ours = append(ours, measure(load, Scheduled(deployed()), gridSeed))
+		theirs = append(theirs, measure(load, counting(), gridSeed))
+	}
+	released := releasedLatencies(t)
+	for i, c := range cells {
+		s := ours[i]
+		t.Logf("%s: %+v; the counting scaler's cost is %.3f, and its latency %.3f", c, s, theirs[i].cost, theirs[i].latency)
+		atMost := func(what string, got, limit float64) {
+			if got > limit {
+				t.Errorf("%s: %s = %.3f, want at most %g", c, what, got, limit)
+			}
+		}
+		isRegular := c.lengths == "equal" && (c.arrivals == "steady" || c.arrivals == "daily")
+		if isRegular && c.seconds >= 300 {
+			atMost("cost over the bound", s.cost, 1.5)
+		}
+		costLimit := 1.1
+		if c.kind != "hash" && c.lengths == "heavy" && c.seconds > 3600 {
+			costLimit = 1.13 // the cost depends on which of a few day-long programs happen to share an instance
+		}
+		atMost("cost over the counting scaler's", s.cost/theirs[i].cost, costLimit)
+		atMost("latency over that of 0.9.0", s.latency/released[c.String()], 1.05)
+		atMost("launches in an hour", float64(s.busiestHour), float64(deployed().HourLimit()-1))
+		atMost("seconds with an instance after the last job", s.linger, 100)
+		atMost("jobs that never ended", s.Stranded, 0)
+	}
+	return ours, theirs
+}
+
+func TestGrid_sample(t *testing.T) {
+	checkCells(t, []cell{
+		{"hash", 16, "steady", "equal", 3600},  // the forecast exceeds the open jobs
+		{"hash", 2, "steady", "equal", 30},     // the forecast outlives the jobs
+		{"handler", 16, "daily", "equal", 300}, // shrinks only if jobs are packed
+		{"program", 2, "spike", "equal", 300},  // a burst on top of steady work
+		{"program", 2, "steady", "heavy", 30},  // shrinking could spend the hourly limit
+	})
+}
+
+func TestGrid_whole(t *testing.T) {
+	tier.Soak(t)
+	summarize := func(name string, scores []score) (hours, unusedShare float64) {
+		var unused, launches, logCost, logLatency float64
+		for _, s := range scores {
+			hours += s.Dollars / Price
+			unused += s.unused
+			launches += s.Launches
+			logCost += math.Log(s.cost) / float64(len(scores))
+			logLatency += math.Log(s.latency) / float64(len(scores))
+		}
+		t.Logf("%s: %.0f instance-hours, cost %.2f, latency %.2f, %.0f of %.0f instances unused",
+			name, hours, math.Exp(logCost), math.Exp(logLatency), unused, launches)
+		return hours, unused / launches
+	}
+	ours, theirs := checkCells(t, grid())
+	hours, unused := summarize("scheduler", ours)
+	theirHours, _ := summarize("counting scaler", theirs)
+	if got := hours / theirHours; got > 0.77 {
+		t.Errorf("instance-hours over the counting scaler's = %.3f, want at most 0.77", got)
+	}
+	if unused >= 0.1 {
+		t.Errorf("share of instances without a job = %.3f, want under 0.1", unused)
+	}
+}
+
+func TestRun_streamOfShortJobsKeepsItsWorker(t *testing.T) {
+	for _, gap := range []float64{5, 20, 80} {
+		for _, load := range []Workload{{Name: "hash"}, {Name: "program", Cores: 16}, {Name: "handler", Cores: 16, Handlers: true}} {
+			for at := 1.0; at < 1800; at += gap {
+				load.At, load.Cost = append(load.At, at), append(load.Cost, 0.1)
+			}
+			if got := Run(load, Scheduled(deployed()), 1).Launches; got != 1 {
+				t.Errorf("a %s job every %g s: %g launches, want 1", load.Name, gap, got)
+			}
+		}
+	}
 }

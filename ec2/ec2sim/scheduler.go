@@ -81,7 +81,8 @@ func (w *simulation) Demand(context.Context) (ec2.Demand, error) {
 	d := ec2.Demand{Offers: map[string]jobs.Needs{}}
 	if w.load.isHash() {
 		w.openSizes = w.queuedSizes
-		d.Open, d.Queued, d.Arrived = &w.openSizes, int64(w.queue.Len()), w.arrived
+		d.Open, d.Arrived = &w.openSizes, w.arrived
+		d.Queued = int64(w.queue.Len())
 	} else {
 		d.Programs = w.programBacklog()
 	}

@@ -132,7 +132,8 @@ func (w *simulation) isDone() bool {
 	if len(w.latencies) < len(w.load.At) {
 		return false
 	}
-	return w.rule.Tail > 0 || len(w.alive) == 0 && w.now > w.lastJobEnd+600
+	isSettled := len(w.alive) == 0 && w.now > w.lastJobEnd+600
+	return isSettled || w.rule.Tail > 0
 }
 
 func (w *simulation) after(seconds float64, do func()) { w.events.add(w.now+seconds, do) }
