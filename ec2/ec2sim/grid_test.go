@@ -203,7 +203,7 @@ func TestGrid_sample(t *testing.T) {
 		{"hash", 2, "steady", "equal", 30},     // the forecast outlives the jobs
 		{"handler", 16, "daily", "equal", 300}, // shrinks only if jobs are packed
 		{"program", 2, "spike", "equal", 300},  // a burst on top of steady work
-		{"program", 2, "steady", "heavy", 30},  // shrinking could spend the hourly limit
+		{"program", 2, "spike", "heavy", 30},   // shrinking could spend the hourly limit
 	})
 }
 
