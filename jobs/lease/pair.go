@@ -151,12 +151,12 @@ type peerQueues struct {
 	capacity jobs.Capacity // of the grant
 }
 
-// outranks reports whether the peer has jobs of a higher priority than those of top.
+// outranks reports whether the peer has jobs of a higher priority than the queue top.
 func (p *peerQueues) outranks(top *jobQueue) bool {
 	return p.heads != nil && p.heads.top() > top.priority()
 }
 
-// hasLower reports whether the peer has a job of a lower priority than those of top that precedes ours.
+// hasLower reports whether the peer has a job of a lower priority than the queue top that precedes ours.
 func (p *peerQueues) hasLower(top *jobQueue, ours Head) bool {
 	if p.heads == nil {
 		return false

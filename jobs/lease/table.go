@@ -173,7 +173,8 @@ func (t *Table) Grant(now time.Time, worker string, c jobs.Capacity, ttl time.Du
 	for len(leases) < c.Jobs && t.waiting.n > 0 {
 		var e *entry
 		if len(avoided) < maxAvoided {
-			if e = t.waiting.first(t.leasedWork); e == nil {
+			e = t.waiting.first(t.leasedWork)
+			if e == nil {
 				break
 			}
 			if t.shouldAvoid(now, e, worker) {

@@ -66,10 +66,10 @@ func (q *Queue) fetch(ctx context.Context, deadline time.Time, f peersync.Fetch,
 	moved, after, err := q.pair.Fetch(callCtx, f)
 	switch {
 	case ctx.Err() != nil:
-		// The worker has disconnected, which says nothing about the peer.
+		// The worker has disconnected; the peer is not at fault.
 	case err != nil:
 		q.pauseFetches(peerTimeout)
-	case moved == 0 && (after == before || after == none):
+	case moved == 0 && after == before, moved == 0 && after == none:
 		q.pauseFetches(stepInterval)
 	default:
 		return after

@@ -116,7 +116,8 @@ func (q *Queue) reportsForPeer(ctx context.Context, batch []jobs.Report) ([]int,
 		if err != nil {
 			return nil, fmt.Errorf("read job %s: %w", batch[i].ID, err)
 		}
-		if !found || !j.Ended() && j.Home != q.node {
+		isOpenAtPeer := !j.Ended() && j.Home != q.node
+		if !found || isOpenAtPeer {
 			theirs = append(theirs, i)
 		}
 	}
