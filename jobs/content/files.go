@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 	"workmanager/jobs/durable"
 )
 
@@ -31,6 +32,8 @@ type Options struct {
 	// available to blobs: the free space plus the stored files.
 	MaxBytes int64
 	Log      *slog.Logger // nil: discard
+	// StatDisk measures a file system; nil is disk.Stat.
+	StatDisk func(dir string) (disk.Space, error)
 }
 
 // Files is a directory of blobs (job inputs and outputs, named by SHA-512), safe for concurrent use.
@@ -56,6 +59,9 @@ type Files struct {
 func Open(dir string, opt Options) (*Files, error) {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
+	}
+	if opt.StatDisk == nil {
+		opt.StatDisk = disk.Stat
 	}
 	f := &Files{dir: dir, opt: opt, states: map[jobs.Value]*blobState{}}
 	for i := range f.shards {
@@ -168,6 +174,16 @@ func (f *Files) Bytes() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.bytes
+}
+
+// Count returns the number of files.
+func (f *Files) Count() (n int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, shard := range &f.sizes {
+		n += int64(len(shard))
+	}
+	return n
 }
 
 func (f *Files) has(sum jobs.Value) bool {

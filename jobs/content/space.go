@@ -27,16 +27,32 @@ func (f *Files) Room() (left, max int64, err error) {
 	return r.left, r.max, err
 }
 
+// RoomOn is Room for a result of Space.
+func (f *Files) RoomOn(space disk.Space) (left, max int64) {
+	r := f.availableOn(space, 0, false)
+	return r.left, r.max
+}
+
+// Space measures the file system that holds the blobs.
+func (f *Files) Space() (disk.Space, error) {
+	space, err := f.opt.StatDisk(f.dir)
+	if errors.Is(err, syscall.ENOENT) { // no blob was stored yet
+		return f.opt.StatDisk(filepath.Dir(f.dir))
+	}
+	return space, err
+}
+
 // availableSpace returns the space left after stored blobs and partial uploads, and reserves n bytes if
 // possible. isFromPeer means that the blob is a replica, which is exempt from MaxBytes.
 func (f *Files) availableSpace(n int64, isFromPeer bool) (availableSpace, error) {
-	space, err := disk.Stat(f.dir)
-	if errors.Is(err, syscall.ENOENT) { // no blob was stored yet
-		space, err = disk.Stat(filepath.Dir(f.dir))
-	}
+	space, err := f.Space()
 	if err != nil {
 		return availableSpace{}, fmt.Errorf("read free disk space: %w", withoutPath(err))
 	}
+	return f.availableOn(space, n, isFromPeer), nil
+}
+
+func (f *Files) availableOn(space disk.Space, n int64, isFromPeer bool) availableSpace {
 	free, reserve := space.Free, space.Reserve() // reserve is kept free for the database; f.reserved counts partial uploads
 
 	f.mu.Lock()
@@ -53,7 +69,7 @@ func (f *Files) availableSpace(n int64, isFromPeer bool) (availableSpace, error)
 	if n <= r.left {
 		f.reserved += n
 	}
-	return r, nil
+	return r
 }
 
 func (f *Files) reserve(n int64) error { return f.reserveFor(n, false) }

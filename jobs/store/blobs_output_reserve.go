@@ -12,13 +12,6 @@ import (
 // exceed the share, since the size is not known in advance and the computation was the expensive part.
 // But a client above the share cannot use the last quarter, the reserve, which stays free for others.
 
-// isInReserve reports whether the stored blobs already use part of the reserve, and returns the share of a client.
-func (s *Blobs) isInReserve() (share int64, ok bool) {
-	left, maxBytes, err := s.files.Room()
-	share = maxBytes / shareDivisor
-	return share, err == nil && left < share // an error is ignored here, since writing the file will report it
-}
-
 // bytesOf returns the size of the blobs that count against the share of a client.
 func (w *refWriter) bytesOf(owner string) int64 {
 	return w.usage[owner] + w.used[owner] + w.uploads.bytes(owner)
@@ -34,7 +27,7 @@ func (w *refWriter) checkReserve(owner string, output jobs.Content) error {
 	if owner == "" || output.Size <= content.SmallBytes { // small blobs are in the database
 		return nil
 	}
-	share, ok := w.blobs.isInReserve()
+	share, ok := w.blobs.quota()
 	have := w.bytesOf(owner)
 	if !ok || have+output.Size <= share {
 		return nil
@@ -55,7 +48,7 @@ func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, m
 		if read += int64(n); read <= content.SmallBytes {
 			return n, readErr
 		}
-		share, ok := s.blobs.isInReserve()
+		share, ok := s.blobs.quota()
 		if !ok {
 			return n, readErr
 		}

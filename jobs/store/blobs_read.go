@@ -97,8 +97,9 @@ func (s *Blobs) Output(ctx context.Context, j jobs.Job) (jobs.File, error) {
 			return t.Output, "", t.OutputLoss
 		case t.Expired && t.Source != nil:
 			return t.Output, "", "it was delivered to the user and deleted, or has expired"
-		case t.Expired:
-			return t.Output, "", "outputs are kept for " + s.opt.KeepContents.String()
+		case t.Expired: // the reason is not stored
+			return t.Output, "", "outputs are kept for " + s.opt.KeepContents.String() +
+				" (--keep-outputs), unless they are deleted on request, or early to make room for new jobs (--min-retention)"
 		case t.Source != nil:
 			t.Output.Sum = j.Result
 		}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
@@ -100,6 +101,7 @@ type refWriter struct {
 	uploads *uploads
 	blobs   *Blobs
 
+	usageMu   sync.Mutex       // held to change usage, and to read it outside the writer
 	usage     map[string]int64 // bytes per client as of the last commit
 	uncounted rowRange         // the tasks whose small blobs are not yet in usage
 
@@ -338,13 +340,10 @@ func (w *refWriter) checkQuota(owner string, more ...jobs.Upload) error {
 	if size == 0 {
 		return nil
 	}
-	_, maxBytes, err := w.blobs.files.Room()
-	if err != nil {
-		return nil // the write will report the disk error
-	}
-	if have := w.bytesOf(owner); have+size > maxBytes/shareDivisor {
+	limit, _ := w.blobs.quota()
+	if have := w.bytesOf(owner); have+size > limit {
 		return jobs.Errorf(jobs.CodeLimited, "inputs, files and outputs of client %q use %d MiB, and the limit per client is %d MiB: download and purge some jobs (DELETE /v1/jobs/ID?purge=true), or wait until they expire",
-			owner, have>>20, (maxBytes/shareDivisor)>>20).Retry(fullRetryAfter)
+			owner, have>>20, limit>>20).Retry(fullRetryAfter)
 	}
 	return nil
 }
@@ -353,12 +352,14 @@ func (w *refWriter) checkQuota(owner string, more ...jobs.Upload) error {
 // before any write returns.
 func (w *refWriter) commit() {
 	delete(w.used, "") // jobs without an owner have no quota
+	w.usageMu.Lock()
 	for owner, by := range w.used {
 		w.usage[owner] += by
 		if w.usage[owner] == 0 {
 			delete(w.usage, owner)
 		}
 	}
+	w.usageMu.Unlock()
 	w.blobs.uncached.add(w.uncached...)
 	w.releaseHeld()
 	for _, c := range w.erased {
@@ -402,7 +403,8 @@ func (w *refWriter) reset() {
 // missing because the disk was damaged or an old backup was restored.
 func (s *Blobs) openBlobs(ctx context.Context) (err error) {
 	datadir.ClearBackups(s.dir, s.opt.Log)
-	s.files, err = content.Open(filepath.Join(s.dir, datadir.Blobs), content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log})
+	opt := content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log, StatDisk: s.opt.StatDisk}
+	s.files, err = content.Open(filepath.Join(s.dir, datadir.Blobs), opt)
 	if err != nil {
 		return err
 	}

@@ -33,6 +33,8 @@ func (w *refWriter) countPage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	w.usageMu.Lock()
+	defer w.usageMu.Unlock()
 	for owner, size := range sizes {
 		w.usage[owner] += size
 	}

@@ -135,6 +135,7 @@ type Leases struct {
 	signers    sync.Pool                // HMACs with the signing key
 	peerClock  atomic.Int64             // the value set by SetPeerClock, in microseconds
 	refusals   refusals
+	yield      yieldState
 }
 
 // Blobs stores, opens and verifies the inputs, attached files and outputs of program jobs.

@@ -320,7 +320,7 @@ func (b *Browser) readOutputEnd(ctx context.Context, v *jobs.View, offset int64)
 	case t.Tags.Run != "" && t.Tags.Output != "":
 		chunk.Note = fmt.Sprintf("stdout (%s) was written to the --out file %q", jobs.Plural(t.Output.Size, "byte"), t.Tags.Output)
 	case isDeleted:
-		why := cmp.Or(t.OutputLoss, "it was delivered to the submitter, or has expired")
+		why := cmp.Or(t.OutputLoss, "it was delivered to the submitter, has expired, or was deleted early to make room (--min-retention)")
 		chunk.Note = fmt.Sprintf("stdout (%s) was deleted from the node: %s", jobs.Plural(t.Output.Size, "byte"), why)
 	}
 	if isDeleted || t.Output.Size <= offset {

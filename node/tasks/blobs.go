@@ -41,6 +41,7 @@ func newBlobs(cfg *Config, peer *peerView) *Blobs {
 }
 
 // expire deletes the blobs that have expired by this node's clock and, in a pair, also by the peer's.
+// If space is short, old outputs then yield under the same conditions as old rows.
 func (b *Blobs) expire(ctx context.Context) error {
 	now := b.now().Round(0) // only the wall clocks are compared
 	if b.pair.Paired() {
@@ -53,5 +54,12 @@ func (b *Blobs) expire(ctx context.Context) error {
 			now = theirs
 		}
 	}
-	return b.leases.ExpireBlobs(ctx, now)
+	if err := b.leases.ExpireBlobs(ctx, now); err != nil {
+		return err
+	}
+	minimum, obstacle := b.pair.MinRetention()
+	if obstacle != "" {
+		return nil
+	}
+	return b.leases.YieldOutputs(ctx, now, minimum)
 }

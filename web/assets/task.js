@@ -90,7 +90,7 @@ function factsOf(j) {
 /** Says why the node lacks a job's output, or returns "". */
 function whyNoOutput(j) {
   if (j.output_delivered) return ["Written to ", text(j.output.name), "; the node kept no copy."];
-  return j.output_expired || j.purged ? "No longer stored: already fetched or expired." : "";
+  return j.output_expired || j.purged ? "No longer stored: already fetched, expired, or deleted early to make room." : "";
 }
 
 function Failure({ j }) {

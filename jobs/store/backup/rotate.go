@@ -164,12 +164,8 @@ func backupBudget(dir, folder string, used int64) (int64, error) {
 	case !disk.Same(dir, folder):
 		return space.Free + used, nil
 	}
-	return max(space.Free+used-backupHeadroom(space), 0) / 2, nil
+	return max(space.Free+used-space.BackupHeadroom(), 0) / 2, nil
 }
-
-// backupHeadroom returns the bytes that a backup leaves free on the node's disk: twice the node's
-// reserve, so that the node still accepts jobs.
-func backupHeadroom(s disk.Space) int64 { return 2 * s.Reserve() }
 
 // headroomCheck returns a function that fails if writing n more bytes to folder would take the
 // headroom of the node in dir.
@@ -180,11 +176,11 @@ func headroomCheck(dir, folder string) func(n int64) error {
 			return nil
 		}
 		space, err := disk.Stat(folder)
-		if err != nil || space.Total == 0 || space.Free-n >= backupHeadroom(space) {
+		if err != nil || space.Total == 0 || space.Free-n >= space.BackupHeadroom() {
 			return err
 		}
 		return fmt.Errorf("%s is on the node's disk, which has %s free: the backup needs %s, and %s are kept for the node; free some space, or back up to another disk",
-			folder, formatMiB(space.Free), formatMiB(n), formatMiB(backupHeadroom(space)))
+			folder, formatMiB(space.Free), formatMiB(n), formatMiB(space.BackupHeadroom()))
 	}
 }
 
