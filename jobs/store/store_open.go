@@ -167,7 +167,11 @@ func (s *Store) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	db, err := sql.Open("sqlite", s.dsn(path, "&_txlock=immediate"))
+	params := "&_txlock=immediate"
+	if datadir.FileSize(s.dir, datadir.Database) == 0 { // the pragma writes, and an existing file may yet be rejected
+		params += "&_pragma=auto_vacuum(INCREMENTAL)" // must precede journal_mode; the driver sorts the pragmas
+	}
+	db, err := sql.Open("sqlite", s.dsn(path, params))
 	if err != nil {
 		return fmt.Errorf("open database: %w", err)
 	}

@@ -59,6 +59,7 @@ func (q *Queue) Expire(ctx context.Context) error {
 			break
 		}
 		total += dropped
+		_ = q.store.JobTable.ReleasePages(ctx) // must not stop the deletion; Reclaim tries again and reports the error
 	}
 	if total > 0 {
 		q.log.Info("retention dropped ended jobs", "jobs", total, "retention", q.retention, "before", floor)

@@ -83,7 +83,7 @@ spec:
             - --join=workmanager-0.workmanager-nodes.$(NAMESPACE).svc:7946
             - --join=workmanager-1.workmanager-nodes.$(NAMESPACE).svc:7946
             - --workers=1
-            # Delete ended jobs early if the database outgrows its share of the disk, but keep them this long.
+            # Delete ended jobs and outputs early if space is short, but keep them this long.
             # - --min-retention=24h
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -108,7 +108,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            requests: {cpu: 500m, memory: 256Mi}
+            requests: {cpu: 500m, memory: 512Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -28,7 +28,7 @@ func openSnapshot(ctx context.Context, source, to string) (*snapshot, error) {
 		_, err = conn.ExecContext(ctx, "ATTACH ? AS src", "file:"+(&url.URL{Path: source}).EscapedPath()+"?mode=ro")
 	}
 	if err == nil {
-		_, err = conn.ExecContext(ctx, "PRAGMA src.cache_size = -8192")
+		_, err = conn.ExecContext(ctx, "PRAGMA src.cache_size = -8192; PRAGMA main.auto_vacuum = INCREMENTAL")
 	}
 	if err != nil {
 		_ = db.Close() // err takes precedence

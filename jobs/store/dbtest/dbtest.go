@@ -61,7 +61,7 @@ var template = sync.OnceValues(func() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	script := "PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL; PRAGMA secure_delete = 1;"
+	script := "PRAGMA synchronous = OFF; PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL; PRAGMA secure_delete = 1;"
 	for i, step := range migrations.Steps() {
 		script += fmt.Sprintf("BEGIN;\n%s\nPRAGMA user_version = %d; COMMIT;", step, i+1)
 	}
