@@ -110,10 +110,12 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 	var out []byte
 	for _, l := range parsed {
 		if l.err != nil {
+			closeIfDiskFull(w, l.err)
 			out = appendError(r.Context(), s.log, out, l.line, l.err)
 			continue
 		}
 		if o := &done[0]; o.Err != nil {
+			closeIfDiskFull(w, o.Err)
 			if l.Output != nil {
 				o.Err = s.tasks.RefuseOutput(r.Context(), l.Ticket, l.Output.Content().Size, o.Err)
 			}

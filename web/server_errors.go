@@ -124,6 +124,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	case jobs.Code(p.Code) == jobs.CodeUnavailable && s.refersToPeer(): // through a TCP balancer, only a new connection can reach the peer
 		closeAfterResponse(w)
 	}
+	closeIfDiskFull(w, err)
 	b, err := encode(p)
 	if err != nil {
 		panic("web: a problem cannot be encoded: " + err.Error())
@@ -132,6 +133,14 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	limitDrainTime(w, r)
 	w.WriteHeader(p.Status)
 	_, _ = w.Write(b) // a client disconnect is not an error
+}
+
+// closeIfDiskFull closes the connection after the response if err is a lack of space. The peer may have room, but
+// through a TCP balancer only a new connection can reach it.
+func closeIfDiskFull(w http.ResponseWriter, err error) {
+	if jobs.CodeOf(err) == jobs.CodeDiskFull {
+		closeAfterResponse(w)
+	}
 }
 
 // refersToPeer reports whether clients should turn to the peer, because this node cannot commit or is behind.

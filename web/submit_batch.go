@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -83,13 +84,15 @@ type batchRequest struct {
 	worker string // if ttl is not 0, the new program jobs are leased to this worker
 	ttl    time.Duration
 	memory *admission.Allowance
+
+	sawDiskFull atomic.Bool // a line was refused for lack of space; see closeIfDiskFull
 }
 
 // batchStream is a streamed batch, with three concurrent stages, each a method. The parse stage reads lines into
 // openChunk. Several goroutines of the submit stage each take a chunk, commit it, and put its replies into the spool
 // in chunk order. The send stage writes the replies to the client.
 type batchStream struct {
-	batchRequest
+	*batchRequest
 	stop         context.CancelFunc
 	rc           *http.ResponseController
 	body         *upload.Body
@@ -122,7 +125,7 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	p := params{r: r}
-	req := batchRequest{s: s, ctx: r.Context(), ack: p.ack(), key: p.key(), owner: jobs.OwnerOf(r.Context()), memory: s.transport.allowanceOf(w, r)}
+	req := &batchRequest{s: s, ctx: r.Context(), ack: p.ack(), key: p.key(), owner: jobs.OwnerOf(r.Context()), memory: s.transport.allowanceOf(w, r)}
 	req.worker, req.ttl = p.requestedLease()
 	wantsJobs := p.flag("jobs")
 	if err := p.problems.err(); err != nil {
@@ -542,7 +545,7 @@ func (b *batchStream) commit(c *chunk, out []byte) []byte {
 	for _, l := range c.lines {
 		switch {
 		case l.err != nil:
-			out = appendError(b.ctx, b.s.log, out, l.line, l.err)
+			out = b.appendOutcome(out, l.line, &jobs.Outcome{Err: l.err})
 		case l.isProgram:
 			out = b.appendOutcome(out, l.line, &programOutcomes[0])
 			programOutcomes = programOutcomes[1:]
@@ -562,6 +565,9 @@ func (b *batchStream) commit(c *chunk, out []byte) []byte {
 func (b *batchRequest) appendOutcome(out []byte, line int64, o *jobs.Outcome) []byte {
 	if o.Err == nil {
 		return appendReply(out, line, o)
+	}
+	if jobs.CodeOf(o.Err) == jobs.CodeDiskFull {
+		b.sawDiskFull.Store(true)
 	}
 	if e, ok := errors.AsType[*jobs.Error](o.Err); ok && e.Written {
 		return appendDurabilityError(out, line, o)
@@ -596,6 +602,9 @@ func (b *batchStream) send(w http.ResponseWriter) error {
 		}
 		if n == 0 {
 			return nil
+		}
+		if b.sawDiskFull.Load() {
+			closeAfterResponse(w) // also works after the header is sent; the remaining lines are still answered
 		}
 		b.spool.beforeWrite()
 		if _, err := w.Write(buf[:n]); err != nil {

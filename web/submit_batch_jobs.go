@@ -46,6 +46,9 @@ func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request) error {
 	if err := b.s.transport.reserveResponse(w, r, replies); err != nil {
 		return err
 	}
+	if b.sawDiskFull.Load() {
+		closeAfterResponse(w)
+	}
 	h := w.Header()
 	h["Content-Type"] = headerNDJSON
 	h["Cache-Control"] = headerNoStore

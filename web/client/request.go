@@ -178,6 +178,9 @@ func (k *call) attempt(ctx context.Context, node *url.URL) (retry, error) {
 	resp, err := k.http.Do(req)
 	if err == nil {
 		defer resp.Body.Close()
+		if mayLackSpace(resp) {
+			k.http.CloseIdleConnections() // through a TCP balancer, they may all reach the same node
+		}
 		if resp.StatusCode/100 == 2 {
 			err = k.read(resp)
 		}
@@ -195,6 +198,15 @@ func (k *call) attempt(ctx context.Context, node *url.URL) (retry, error) {
 	}
 	k.header = resp.Header
 	return noRetry, nil
+}
+
+// mayLackSpace reports whether the node may have had no room for the request. If it refuses only a line of a batch, the
+// status is 200, but it closes the connection.
+func mayLackSpace(resp *http.Response) bool {
+	if resp.StatusCode == http.StatusInsufficientStorage {
+		return true
+	}
+	return resp.Close && resp.Header.Get("Content-Type") == api.MediaNDJSON
 }
 
 // newRequest returns the request of an attempt, and reopens the data.

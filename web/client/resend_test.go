@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -59,6 +61,45 @@ func TestServe_resendsRefusedReports(t *testing.T) {
 				})
 				awaitView(t, c, id, func(v jobs.View) bool { return v.Rank == want })
 			})
+		}
+	}
+}
+
+func TestClient_dropsIdleConnectionsToAFullNode(t *testing.T) {
+	t.Parallel()
+	const pooled = 4
+	for status, media := range map[int]string{507: api.MediaProblem, 200: api.MediaNDJSON} {
+		var requests, conns atomic.Int64
+		var arrived, calls sync.WaitGroup
+		arrived.Add(pooled)
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if requests.Add(1) <= pooled {
+				arrived.Done()
+				arrived.Wait()
+			} else {
+				w.Header().Set("Connection", "close")
+				w.Header().Set("Content-Type", media)
+				w.WriteHeader(status)
+			}
+			fmt.Fprint(w, `{"node":"a"}`)
+		}))
+		server.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+			if state == http.StateNew {
+				conns.Add(1)
+			}
+		}
+		server.Start()
+		t.Cleanup(server.Close)
+		c := &client.Client{URLs: []string{server.URL}, Rounds: 1}
+		call := func() { _, _ = c.Status(t.Context()) }
+		for range pooled {
+			calls.Go(call)
+		}
+		calls.Wait()
+		call()
+		call()
+		if n := conns.Load(); n <= pooled {
+			t.Errorf("after a %d, the next request used one of the %d old connections", status, n)
 		}
 	}
 }

@@ -1495,6 +1495,10 @@ class Node {
       return { error: new Unavailable(`${this.url}: ${message || code}`) };
     }
     const { statusCode: status = 0, headers } = response;
+    if (headers.connection === "close") {
+      // The node may be full. Through a TCP balancer, only a new connection can reach its peer.
+      for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+    }
     if (headers["workmanager-warning"]) this.#warn(String(headers["workmanager-warning"]));
     if (status >= 200 && status < 300) {
       if (options.isSubmit) this.batches = headers["workmanager-batch"] === "jobs" ? "yes" : "no";
