@@ -199,7 +199,7 @@ func New(cfg Config, parts Parts) (*Node, error) {
 		Node: cfg.Name, Cluster: cfg.Cluster, Version: Version(), Release: client.Version,
 		ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // documented by crypto/ed25519
 		StartedAt:  parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
-		MaxStoreBytes: cfg.Limits.StoreBytes, Log: parts.Log,
+		MaxStoreBytes: cfg.Limits.StoreBytes, MaxContentBytes: cfg.Limits.ContentBytes, PeerRoom: n.tasks.Dispatcher.PeerRoom, Log: parts.Log,
 		IsPrivate: cfg.Inbox != "" && strings.HasPrefix(cfg.Listen, "unix:"),
 		Now:       parts.Now, Queue: n.queue, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Workers.Kinds, Offers: n.tasks.Workers.Offers,
 		Stall: n.fleet.Stall, FailingSchedules: n.tasks.Cron.Failing,

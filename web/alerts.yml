@@ -109,7 +109,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The database of {{ $labels.instance }} is running out of space; its status names the retention or disk that would fit.
+          summary: Storage at {{ $labels.instance }} is running out; its status says whether to purge jobs, raise a limit or enlarge a disk.
           runbook: web/docs/alerts.md#workmanagerhistoryoutgrowsdisk
       # A backup of either node counts, even if that node is now down. Without any, the age counts from the nodes' start.
       - alert: WorkmanagerBackupOld

@@ -4933,11 +4933,11 @@ components:
         fair: {type: boolean, description: The labels of the kind's jobs take turns.}
     SpaceWarning:
       type: object
-      description: The database has almost no room left, or will outgrow its room before retention levels it off.
+      description: A limit on storage refuses jobs, or soon will.
       required: [problem, advice]
       properties:
         problem: {type: string}
-        advice: {type: string, description: The disk or the retention that would fit.}
+        advice: {type: string, description: How to make room.}
     Stranded:
       type: object
       description: The due jobs that have no worker, and for which one cause keeps the fleet from launching any.

@@ -6,6 +6,7 @@
 //	forecast.go       the forecast of hash jobs
 //	history.go        the history of the queue
 //	space.go          whether the database will outgrow the disk; growth.go estimates its growth
+//	space_limits.go   whether blobs, inodes or a full peer stop new jobs
 //	replication.go    whether the nodes are in sync
 //	fleet.go          describes the fleet, and why it launches no worker
 //	stranded.go       jobs that no worker will take

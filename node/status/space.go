@@ -177,7 +177,7 @@ func formatRetention(d time.Duration) string {
 	return fmt.Sprintf("%ds", max(d/time.Second, 1))
 }
 
-// addSpace adds the extent of the history and the result of forecastSpace. It needs the job counts of st.
+// addSpace adds the extent of the history and any warning about space. It needs the job counts of st.
 func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 	start, err := r.store.JobTable.HistoryStart(ctx)
 	if err != nil {
@@ -214,7 +214,7 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 	r.mu.Lock()
 	in.sizes = r.sizes
 	r.mu.Unlock()
-	st.SpaceWarning = forecastSpace(in)
+	st.SpaceWarning = cmp.Or(r.checkReplicaSpace(st), joinWarnings(r.checkBlobSpace(st, in), forecastSpace(in)))
 	return nil
 }
 
@@ -222,7 +222,7 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 func (r *Reader) watchSpace(st *api.Status) {
 	if w := st.SpaceWarning; w != nil && st.Now.Sub(r.warnedAt).Abs() >= time.Hour {
 		r.warnedAt = st.Now
-		r.cfg.Log.Warn("the database is running out of space", "problem", w.Problem, "advice", w.Advice)
+		r.cfg.Log.Warn("the node is running out of space", "problem", w.Problem, "advice", w.Advice)
 	}
 	used := r.store.JobTable.Usage().Used
 	r.mu.Lock()

@@ -225,3 +225,33 @@ func TestStatus_nearlyFullDiskWarnsBeforeJobsAreRefused(t *testing.T) {
 		t.Errorf("the private node warns: %v", w)
 	}
 }
+
+func TestStatus_warnsOfLimitsOnBlobs(t *testing.T) {
+	roomy := disk.Space{Total: 100 << 30, Free: 90 << 30}
+	for name, tc := range map[string]struct {
+		space          disk.Space
+		maxBytes       int64
+		owner          string
+		want, unwanted string
+	}{
+		"room":   {roomy, 480_000, "alice", "", "refused"},
+		"share":  {roomy, 420_000, "alice", "raise --max-content-bytes above 410 KiB", "alice"},
+		"files":  {roomy, 110_000, "", "raise --max-content-bytes above 107 KiB", "enlarge"},
+		"inodes": {disk.Space{Total: roomy.Total, Free: roomy.Free, Inodes: 1000, FreeInodes: 99}, 0, "", "99 inodes left", "--max-content-bytes"},
+	} {
+		opt := store.Options{StatDisk: func(string) (disk.Space, error) { return tc.space, nil }, Limits: jobs.DefaultLimits()}
+		opt.Limits.ContentBytes = tc.maxBytes
+		f := newFixtureWith(t, opt)
+		f.cfg.MaxContentBytes = tc.maxBytes
+		input := jobstest.Must(f.tasks.Blobs.Receive(t.Context(), strings.NewReader(strings.Repeat("x", 100_000))))
+		order := jobs.Order{ID: jobs.ID{1}, Owner: tc.owner, Action: jobs.Action{Kind: "gzip"}, Input: input}
+		jobstest.Check(t, jobstest.Must(f.tasks.Dispatcher.Submit(t.Context(), []jobs.Order{order}, jobs.AckDefault))[0].Err)
+		var got string
+		if w := jobstest.Must(f.Status(t.Context())).SpaceWarning; w != nil {
+			got = w.Problem + ": " + w.Advice
+		}
+		if !strings.Contains(got, tc.want) || strings.Contains(got, tc.unwanted) {
+			t.Errorf("%s: the warning is %q, want %q without %q", name, got, tc.want, tc.unwanted)
+		}
+	}
+}

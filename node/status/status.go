@@ -54,6 +54,10 @@ type Config struct {
 	Queue         *queue.Queue
 	Store         StoreParts
 	Pair          *peersync.Engine
+	// MaxContentBytes is the value of --max-content-bytes.
+	MaxContentBytes int64
+	// PeerRoom returns the bytes that the peer has left for blobs, if they are known. It may be nil.
+	PeerRoom func() (left int64, ok bool)
 	// Expiry returns the expiry dates of the node's certificates. It is nil without TLS.
 	Expiry func() keys.Expiry
 	// Fleet returns the fleet status with the given number of recent decisions.

@@ -178,6 +178,12 @@ func (d *Dispatcher) checkPeerSpace(ctx context.Context, batch []jobs.Order) err
 	return nil
 }
 
+// PeerRoom returns the bytes that the peer has left for blobs, and whether that report is recent.
+func (d *Dispatcher) PeerRoom() (left int64, ok bool) {
+	report, receivedAt := d.peer.lastReport()
+	return report.Room, d.now().Sub(receivedAt).Abs() <= peerReportTTL
+}
+
 func (d *Dispatcher) exchangeIfDue(ctx context.Context) {
 	_, receivedAt := d.peer.lastReport()
 	isDue := d.now().Sub(receivedAt).Abs() >= exchangeInterval

@@ -11,7 +11,7 @@ x-common: &common
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
   stop_grace_period: 20s
-  # Delete ended jobs early if the database outgrows its share of the disk, but keep them this long.
+  # Delete ended jobs and outputs early if space is short, but keep them this long.
   # environment: {WORKMANAGER_MIN_RETENTION: 24h}
 
 services:

@@ -111,7 +111,7 @@ show_plan() {
 	[ -z "$binaries" ] || say "              binaries from $binaries"
 	sed '1s/^/Settings      /; 1!s/^/              /' "$tmp/set"
 	if [ -n "$min_retention" ]; then
-		say "History       min-retention=$min_retention: if the database outgrows its share of the volume, ended jobs older than that"
+		say "History       min-retention=$min_retention: if space is short, ended jobs and outputs older than that"
 		say "              are deleted early; --set min-retention=0 turns this off"
 	fi
 	sed '1s/^/Quota         /; 1!s/^/              /' "$tmp/quota"

@@ -392,7 +392,7 @@ type Status struct {
 	MinRetentionSecs float64 `json:"min_retention_seconds,omitempty"`
 	// ReusableBytes is the part of StoreBytes that is free for new jobs, but not for blobs or backups.
 	ReusableBytes int64 `json:"reusable_bytes,omitempty"`
-	// SpaceWarning is nil while the database has enough room.
+	// SpaceWarning is nil while the node has enough room.
 	SpaceWarning *SpaceWarning `json:"space_warning,omitempty"`
 
 	WorkerList []WorkerStatus `json:"workers_list"` // the hash workers of both nodes
@@ -428,11 +428,11 @@ type Status struct {
 	SinceStart SinceStart `json:"since_start"`
 }
 
-// SpaceWarning reports that a node's database has almost no room left, or will outgrow its room before retention
-// levels it off.
+// SpaceWarning reports that a limit on a node's storage refuses jobs, or soon will: the room for the database or
+// for files, a client's share, or the inodes.
 type SpaceWarning struct {
 	Problem string `json:"problem"`
-	Advice  string `json:"advice"` // the disk or the retention that would fit
+	Advice  string `json:"advice"` // how to make room
 }
 
 // KeyScope has the values from which, with an idempotency key, a node derives the ID of the caller's job. See jobs.KeyID.

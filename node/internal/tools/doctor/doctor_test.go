@@ -120,6 +120,7 @@ func TestCheckStatus_advisesOnSpace(t *testing.T) {
 		"forecast":             {api.Status{SpaceWarning: &api.SpaceWarning{Advice: "enlarge"}}, "enlarge"},
 		"free_pages_fill_disk": {api.Status{StoreBytes: 15 << 30, ReusableBytes: 12 << 30, DiskFreeBytes: 1 << 28}, shrinkFix},
 		"no_room_for_backups":  {api.Status{StoreBytes: 12 << 30, ReusableBytes: 9 << 30, DiskFreeBytes: 4 << 30}, shrinkFix},
+		"peer_has_everything":  {api.Status{StoreBytes: 15 << 30, ReusableBytes: 12 << 30, Peer: api.PeerStatus{InStep: true}}, refillFix},
 		"room_for_backups":     {api.Status{StoreBytes: 9 << 30, ReusableBytes: 8 << 30, DiskFreeBytes: 7 << 30}, ""},
 		"little_to_gain":       {api.Status{StoreBytes: 9 << 30, ReusableBytes: 1 << 20, DiskFreeBytes: 1 << 28}, ""},
 	} {

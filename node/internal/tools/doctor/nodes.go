@@ -277,6 +277,11 @@ const shrinkFix = "enlarge the disk, or shrink the file, one node at a time: sto
 	"run 'workmanager backup --data-dir DIR --out FILE' with FILE on another disk, and 'workmanager backup verify FILE'; " +
 	"if both succeed, empty DIR, run 'workmanager restore FILE --data-dir DIR', and start the node"
 
+// refillFix replaces shrinkFix in a pair that is in sync. /readyz covers rows and blobs, except those of the last second.
+const refillFix = "enlarge the disk, or if the file does not shrink by itself, refill one node at a time: keep clients and workers away from the node, " +
+	"and wait until /readyz?sync=true has returned 200 at both nodes for 10 s, so that the peer has every job, input and output; " +
+	"only then stop the node, empty its data directory and start it; keep the peer running until both return 200 again"
+
 func (d *doctor) checkStatus(st api.Status) {
 	name := "node " + st.Node
 	k := st.AllKinds.Jobs
@@ -298,7 +303,11 @@ func (d *doctor) checkStatus(st api.Status) {
 	// Backups need twice the used bytes. Without that, free pages matter if they exceed the disk's free space.
 	isShort := !st.Writable || st.DiskFreeBytes < max(2*(st.StoreBytes-st.ReusableBytes), lowSpace)
 	if isShort && st.ReusableBytes > st.DiskFreeBytes && !st.Private {
-		d.add("database", Warn, shrinkFix, "%s: %s of the database file are free for new jobs, but not for large inputs, outputs or backups",
+		fix := shrinkFix
+		if st.Peer.InStep {
+			fix = refillFix
+		}
+		d.add("database", Warn, fix, "%s: %s of the database file are free for new jobs, but not for large inputs, outputs or backups",
 			name, humanize.IBytes(uint64(st.ReusableBytes)))
 	}
 	for _, kind := range st.ProgramConflicts {
@@ -360,7 +369,11 @@ func (d *doctor) checkPeer(name string, st api.Status) {
 	case peer.Session == "connected": // replication works in only one direction
 		d.add("peer", Fail, "open the ports in both directions: API (TCP) and gossip (TCP and UDP)", "%s: %s", name, problems)
 	case len(status.Apart(&st, status.InFlight)) > 0: // some rows (job states) may be on a single disk
-		d.add("peer", Fail, "keep both nodes running until they are in sync; 'workmanager status --watch' shows the progress", "%s: %s", name, problems)
+		fix := "keep both nodes running until they are in sync; 'workmanager status --watch' shows the progress"
+		if w := st.SpaceWarning; w != nil {
+			fix = "a node needs room to catch up: " + w.Advice
+		}
+		d.add("peer", Fail, fix, "%s: %s", name, problems)
 	case problems != "":
 		d.add("peer", Warn, "'workmanager status' shows both nodes", "%s: %s", name, problems)
 	default:

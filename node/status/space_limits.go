@@ -1,0 +1,99 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"workmanager/jobs"
+	"workmanager/jobs/disk"
+	"workmanager/sync/wire"
+	"workmanager/web/api"
+)
+
+// IsShortOfInodes reports whether a file system can hold few more files.
+func IsShortOfInodes(s disk.Space) bool { return s.FreeInodes < min(s.Inodes/10, 100_000) }
+
+// isNearLimit reports whether at least 90% of a resource is used.
+func isNearLimit(used, left int64) bool { return used > 0 && left <= used/9 }
+
+// checkReplicaSpace returns a warning if a node has no room for the rows that it lacks. Neither node can delete any then.
+func (r *Reader) checkReplicaSpace(st *api.Status) *api.SpaceWarning {
+	if st.Peer.InStep || !st.Peer.Heard {
+		return nil
+	}
+	var nodes []string
+	if r.store.JobTable.Disk().Short || jobs.CodeOf(r.WriteError()) == jobs.CodeDiskFull {
+		nodes = append(nodes, "node "+st.Node)
+	}
+	if r.pair.Peer().Load.Storage == wire.StorageFails { // its disk may also be broken
+		nodes = append(nodes, PeerName(&st.Peer))
+	}
+	if nodes == nil {
+		return nil
+	}
+	return &api.SpaceWarning{
+		Problem: strings.Join(nodes, " and ") + " cannot store replicated jobs, so none is deleted, and waiting does not help",
+		Advice:  "enlarge the disk of " + strings.Join(nodes, " and of ") + ", or move backups and other files off it; if it is not full, read that node's log",
+	}
+}
+
+// checkBlobSpace returns a warning if a limit on inputs and outputs refuses jobs, or is about to. It names no client,
+// since clients read the status too.
+func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
+	p := r.store.Blobs.Pressure()
+	used, left := p.Files.Used, p.Files.Limit-p.Files.Used
+	arriving := r.store.Blobs.Parking().Bytes
+	enlarge := "enlarge the disk of node " + st.Node
+	raiseAbove := func(limit int64) string {
+		raise := "raise --max-content-bytes above " + formatBytes(float64(limit))
+		switch {
+		case in.Space.Free-in.Space.Reserve() <= left+arriving+used/9: // the disk is the limit
+			return enlarge
+		case r.cfg.MaxContentBytes > 0:
+			return raise
+		}
+		return enlarge + ", or " + raise
+	}
+	peerLeft, isKnown := int64(0), false
+	if st.Peer.Heard && r.cfg.PeerRoom != nil {
+		peerLeft, isKnown = r.cfg.PeerRoom()
+	}
+
+	var w api.SpaceWarning
+	switch {
+	case IsShortOfInodes(in.Space):
+		w.Problem = fmt.Sprintf("the disk has %s left, and each input or output above 4 KiB needs one", jobs.Plural(int64(in.Space.FreeInodes), "inode"))
+		w.Advice = enlarge
+	case isNearLimit(used+arriving, left-arriving):
+		w.Problem = fmt.Sprintf("inputs and outputs need %s, and are refused at %s", formatBytes(float64(used+arriving)), formatBytes(float64(p.Files.Limit)))
+		w.Advice = raiseAbove(max(p.Files.Limit, used+arriving))
+	case isNearLimit(p.Client.Used, p.Client.Limit-p.Client.Used):
+		w.Problem = fmt.Sprintf("a client's inputs and outputs take %s, and its jobs are refused at %s", formatBytes(float64(p.Client.Used)), formatBytes(float64(p.Client.Limit)))
+		w.Advice = raiseAbove(max(p.Client.Limit, p.Client.Used) * jobs.CallerShare)
+	case isKnown && isNearLimit(used, peerLeft):
+		w.Problem = fmt.Sprintf("%s has %s left for its copy of the inputs and outputs", PeerName(&st.Peer), formatBytes(float64(peerLeft)))
+		w.Advice = "enlarge the disk of " + PeerName(&st.Peer) + ", or raise its --max-content-bytes if that is set"
+	default:
+		return nil
+	}
+	if in.obstacle != "" {
+		w.Problem += "; no output is deleted early because " + in.obstacle
+	}
+	switch {
+	case st.Peer.Session == "down" && in.minRetention > 0:
+		w.Advice += "; or start " + PeerName(&st.Peer)
+	case st.Peer.InStep || !in.isPaired:
+		w.Advice += "; or set or shorten --min-retention on every node"
+	}
+	w.Advice += "; or erase outputs with 'workmanager job cancel --purge --state completed --kind KIND', or inputs with the state failed or queued"
+	return &w
+}
+
+// joinWarnings combines two warnings, either of which may be nil.
+func joinWarnings(blobs, database *api.SpaceWarning) *api.SpaceWarning {
+	if blobs == nil || database == nil {
+		return cmp.Or(blobs, database)
+	}
+	return &api.SpaceWarning{Problem: blobs.Problem + "; " + database.Problem, Advice: blobs.Advice + "; for the database, " + database.Advice}
+}
