@@ -207,6 +207,14 @@ func TestPowerLoss(t *testing.T) {
 			t.Errorf("%d states tried, want at least %d", states, want)
 		}
 	})
+	t.Run("first_start", func(t *testing.T) {
+		r := record(t, "", 3, 0)
+		r.ops = r.ops[:22] // until the WAL is in use
+		wrong, _ := r.crashes(t, 1)
+		for _, w := range wrong {
+			t.Error(w)
+		}
+	})
 	for name, dsn := range map[string]string{"control_normal": "&_pragma=synchronous(NORMAL)", "control_off": "&_pragma=synchronous(OFF)"} {
 		t.Run(name, func(t *testing.T) {
 			wrong, states := record(t, dsn, 3, 60).crashes(t, tier.Of(80, 40))

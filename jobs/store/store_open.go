@@ -149,6 +149,15 @@ func isPartlyRestored(dir string) bool {
 	return err == nil && datadir.FileSize(dir, datadir.Database) == 0
 }
 
+// isNewDatabase reports whether the database in dir is empty, or a crash interrupted the writing of its first page.
+// That leaves a rollback journal, which a read-only connection cannot apply.
+func isNewDatabase(dir string) bool {
+	const pageBytes = 4096
+	size := datadir.FileSize(dir, datadir.Database)
+	isInterrupted := size <= pageBytes && datadir.FileSize(dir, datadir.Database+"-journal") > 0
+	return size == 0 || isInterrupted
+}
+
 func (s *Store) open(ctx context.Context) error {
 	path := filepath.Join(s.dir, datadir.Database)
 	if f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600); err != nil {
@@ -168,7 +177,7 @@ func (s *Store) open(ctx context.Context) error {
 		return err
 	}
 	params := "&_txlock=immediate"
-	if datadir.FileSize(s.dir, datadir.Database) == 0 { // the pragma writes, and an existing file may yet be rejected
+	if isNewDatabase(s.dir) { // the pragma writes, and an existing file may yet be rejected
 		params += "&_pragma=auto_vacuum(INCREMENTAL)" // must precede journal_mode; the driver sorts the pragmas
 	}
 	db, err := sql.Open("sqlite", s.dsn(path, params))
@@ -232,7 +241,7 @@ func wrapOpenError(path string, err error) error {
 // to Run. The connection is read-only, because a writable one would checkpoint the WAL, and so modify a database that
 // may then be rejected.
 func (s *Store) inspect(ctx context.Context, path string) (version int, err error) {
-	if datadir.FileSize(s.dir, datadir.Database) == 0 {
+	if isNewDatabase(s.dir) {
 		return 0, s.unmarkDamaged()
 	}
 	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: path}).EscapedPath()+"?mode=ro&_pragma=busy_timeout(5000)"+s.opt.DSN)
