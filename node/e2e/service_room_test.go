@@ -106,12 +106,11 @@ func (p *smallPair) awaitAdvice(advice string) {
 	}
 }
 
-// run runs a job for each output size. Each row takes rowBytes more in the database.
-func (p *smallPair) run(role string, rowBytes int, sizes ...int) {
+// submit submits a job for each output size.
+func (p *smallPair) submit(role string, task *client.Task, sizes ...int) {
 	p.t.Helper()
 	var batch []client.Submission
 	for _, size := range sizes {
-		task := &client.Task{Kind: "x", Args: []string{rand.Text() + strings.Repeat("x", rowBytes)}}
 		batch = append(batch, client.Submission{Data: []byte(strconv.Itoa(size)), Task: task})
 	}
 	for s, err := range p.clients[role].Batch(p.t.Context(), slices.Values(batch), jobs.AckDefault) {
@@ -119,6 +118,12 @@ func (p *smallPair) run(role string, rowBytes int, sizes ...int) {
 			p.t.Fatalf("a job was refused: %v, %v", err, s.Err)
 		}
 	}
+}
+
+// run runs a job for each output size.
+func (p *smallPair) run(role string, sizes ...int) {
+	p.t.Helper()
+	p.submit(role, &client.Task{Kind: "x"}, sizes...)
 	harness.PollEvery(p.t, 50*time.Millisecond, time.Minute, "the batch has run", func() string {
 		if s := p.status(p.a); s.AllKinds.Jobs.Queued+s.AllKinds.Jobs.Leased+s.AllKinds.Jobs.Failed > 0 {
 			return fmt.Sprintf("%+v, warning: %v", s.AllKinds, s.SpaceWarning)
@@ -127,12 +132,16 @@ func (p *smallPair) run(role string, rowBytes int, sizes ...int) {
 	})
 }
 
-// growDatabase runs jobs with large rows until the database of a has the given size.
+// growDatabase adds cancelled jobs with large rows until the database of a has the given size.
 func (p *smallPair) growDatabase(size int) {
 	p.t.Helper()
 	const rowBytes = 60_000
+	task := &client.Task{Kind: "large", Args: []string{strings.Repeat("x", rowBytes)}}
 	for p.status(p.a).StoreBytes < int64(size) {
-		p.run("operator", rowBytes, make([]int, size/rowBytes/20+1)...)
+		p.submit("operator", task, make([]int, min(size/rowBytes/20+1, 50))...)
+	}
+	if out := p.command(p.a, "job", "cancel", "--kind", task.Kind); out != "" {
+		p.t.Fatal(out)
 	}
 }
 
@@ -147,7 +156,7 @@ func TestDisk_outputsAndAnOutageLeaveRoom(t *testing.T) {
 	sizes := []int{0, 100, 4000, 5000, 20_000, diskBytes / 1000, diskBytes / 100}
 	fillShareTwice := func() {
 		for range 23 {
-			p.run("client", 0, sizes...)
+			p.run("client", sizes...)
 			harness.Poll(t, time.Minute, "the outputs have yielded", func() string {
 				if w := p.status(p.a).SpaceWarning; w != nil {
 					return w.Problem
@@ -163,7 +172,7 @@ func TestDisk_outputsAndAnOutageLeaveRoom(t *testing.T) {
 	fillShareTwice()
 
 	p.b.Kill()
-	p.run("client", 0, sizes...)
+	p.run("client", sizes...)
 	p.growDatabase(diskBytes / 2)
 	p.b = p.start("b", flags...)
 	p.awaitHealthy()
@@ -216,12 +225,12 @@ func TestDisk_warningPrecedesRefusalAndItsAdviceWorks(t *testing.T) {
 				p := newSmallPair(t, "size=64m,nr_inodes=300")
 				sizes := slices.Repeat([]int{load.size}, load.count)
 				for p.status(p.a).SpaceWarning == nil || p.status(p.b).SpaceWarning == nil {
-					p.run(load.role, 0, sizes...)
+					p.run(load.role, sizes...)
 				}
 				p.awaitAdvice(advice)
 				follow(p)
 				p.awaitHealthy()
-				p.run(load.role, 0, sizes...)
+				p.run(load.role, sizes...)
 			})
 		}
 	}
@@ -233,7 +242,7 @@ func TestDisk_bothNodesNameTheDiskThatIsTooSmall(t *testing.T) {
 	t.Parallel()
 	for name, fill := range map[string]func(*smallPair){
 		"rows":  func(p *smallPair) { p.growDatabase(20 << 20) },
-		"files": func(p *smallPair) { p.run("operator", 0, slices.Repeat([]int{1 << 20}, 20)...) },
+		"files": func(p *smallPair) { p.run("operator", slices.Repeat([]int{1 << 20}, 20)...) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

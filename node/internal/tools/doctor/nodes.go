@@ -277,7 +277,7 @@ const shrinkFix = "enlarge the disk, or shrink the file, one node at a time: sto
 	"run 'workmanager backup --data-dir DIR --out FILE' with FILE on another disk, and 'workmanager backup verify FILE'; " +
 	"if both succeed, empty DIR, run 'workmanager restore FILE --data-dir DIR', and start the node"
 
-// refillFix replaces shrinkFix in a pair that is in sync. /readyz covers rows and blobs, except those of the last second.
+// refillFix replaces shrinkFix in a pair that is in sync. /readyz covers rows and blobs that are older than a second.
 const refillFix = "enlarge the disk, or if the file does not shrink by itself, refill one node at a time: keep clients and workers away from the node, " +
 	"and wait until /readyz?sync=true has returned 200 at both nodes for 10 s, so that the peer has every job, input and output; " +
 	"only then stop the node, empty its data directory and start it; keep the peer running until both return 200 again"
