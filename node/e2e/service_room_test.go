@@ -139,9 +139,10 @@ func (p *smallPair) growDatabase(size int) {
 	task := &client.Task{Kind: "large", Args: []string{strings.Repeat("x", rowBytes)}}
 	for p.status(p.a).StoreBytes < int64(size) {
 		p.submit("operator", task, make([]int, min(size/rowBytes/20+1, 50))...)
-	}
-	if out := p.command(p.a, "job", "cancel", "--kind", task.Kind); out != "" {
-		p.t.Fatal(out)
+		// Jobs that all ended at once would also be deleted at once.
+		if out := p.command(p.a, "job", "cancel", "--kind", task.Kind); out != "" {
+			p.t.Fatal(out)
+		}
 	}
 }
 
