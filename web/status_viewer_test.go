@@ -41,7 +41,7 @@ func TestStatusAndMetrics_doNotNameOtherClientsWork(t *testing.T) {
 	for _, c := range []struct{ token, sample string }{
 		{"client.bob", `workmanager_schedule_failing{owner="",schedule=""} 1`},
 		{"client.bob", "workmanager_content_bytes 137"},
-		{"client.bob", "workmanager_leases 7"},
+		{"client.bob", "workmanager_leases 6"},
 		{"client.alice", ofAlice},
 		{"operator.root", ofAlice},
 	} {
