@@ -60,6 +60,8 @@ type driverRequest struct {
 	Data     string  `json:"data"`
 	Schedule string  `json:"schedule"` // the name of the schedule
 	Options  members `json:"options"`  // the driver converts the names to its client's spelling
+	// Types has the types to which the driver converts options, or the elements of a list.
+	Types map[string]string `json:"types,omitempty"`
 }
 
 type driverReply struct {
@@ -67,6 +69,7 @@ type driverReply struct {
 	Error  string
 	Type   string // the class of the error
 	Status int
+	Job    members // only if the request has Types
 }
 
 func (r driverReply) outcome() (id string, err error) {

@@ -614,22 +614,13 @@ async function encode(value) {
 }
 
 /**
- * Returns the seconds of a timeout such as "1.5s" or "10m", or NaN if it has another form.
- * @param {string | undefined} text
- */
-function parseTimeout(text) {
-  if (text === undefined) return undefined;
-  const match = /^(\d+(?:\.\d{1,3})?)(ms|s|m|h)$/.exec(text);
-  return match ? Number(match[1]) * UNITS[match[2]] : NaN;
-}
-
-/**
  * Returns the seconds of a delay in any form that a node accepts, such as "1d12h", or throws.
  * @param {Duration} delay
  * @param {string} [name] The option's name, for the error.
  */
 function parseDelay(delay, name = "delay") {
-  const text = String(duration(delay)).trim().replace(/^[\d.]+$/, "$&s");
+  const text = String(duration(delay)).trim();
+  if (text.length < 100 && /^(\d+\.?\d*|\.\d+)(e[-+]?\d\d?)?$/i.test(text)) return Number(text);
   const term = new RegExp(`(\\d+\\.?\\d*|\\.\\d+)(${Object.keys(UNITS).join("|")})`, "g");
   if (!text || text.length > 100 || text.replace(term, "") !== "") {
     throw new RangeError(`invalid ${name} ${inspect(text.slice(0, 100))}; example: 10m`);
@@ -680,6 +671,7 @@ function sleep(seconds, signal) {
 // A node's limits, which FakeClient enforces.
 const DAY = 86400;
 const MAX_DELAY = 366 * DAY;
+/** @type {Record<string, number[]>} */
 const DURATION_RANGES = { timeout: [0, 30 * DAY], delay: [0, MAX_DELAY], max_backoff: [0.001, DAY], catch_up: [0, MAX_DELAY] };
 const MAX_INTEGERS = { priority: 9, retries: 100 };
 const MAX_TEXT_BYTES = 255;
@@ -822,7 +814,10 @@ function filterParams(filter) {
   return params;
 }
 
-/** @param {SubmitOptions} options */
+/**
+ * Returns the options in the one form that a single request, a batch and FakeClient use. An invalid value becomes text.
+ * @param {SubmitOptions} options
+ */
 function submitQuery(options) {
   const { name, label, args, priority, retries, timeout, delay, runAt, maxBackoff, group, unique, parallel, ack, ...rest } = options;
   // These two go in request headers.
@@ -832,20 +827,46 @@ function submitQuery(options) {
   for (const [option, value] of Object.entries({ key: options.key, name, label, group })) checkText(option, value);
   for (const arg of [args].flat()) checkText("an element of args", arg);
   return {
-    name,
-    label,
-    arg: args === undefined || args === null ? [] : [args].flat().map(String),
-    priority,
-    retries,
-    timeout: duration(timeout),
-    delay: duration(signedSeconds(delay) <= 0 ? 0 : delay),
-    run_at: timestamp(runAt),
-    max_backoff: duration(maxBackoff),
-    group,
+    name: optionText(name),
+    label: optionText(label),
+    arg: [args ?? []].flat().map(wellFormedText),
+    priority: wholeNumber(priority),
+    retries: wholeNumber(retries),
+    timeout: optionText(duration(timeout)),
+    delay: optionText(duration(signedSeconds(delay) <= 0 ? 0 : delay)),
+    run_at: optionText(timestamp(runAt)),
+    max_backoff: optionText(duration(maxBackoff)),
+    group: optionText(group),
     unique: unique ? true : undefined,
     parallel: parallel ? true : undefined,
     ack,
   };
+}
+
+/** @param {SubmitOptions} options */
+function submitKey({ key }) {
+  if (!key) return undefined;
+  return wellFormedText(key).replace(/^[ \t]+|[ \t]+$/g, "") || String(key); // HTTP trims a header
+}
+
+/** @param {unknown} value */
+function optionText(value) {
+  return value === undefined || value === null ? undefined : wellFormedText(value);
+}
+
+/** @param {unknown} value */
+function wellFormedText(value) {
+  return String(value).replace(/\p{Surrogate}/gu, "\ufffd");
+}
+
+/**
+ * Returns a value as a whole number, or else as text. A node accepts 3.0, but not 3.000, which may mean 3000.
+ * @param {unknown} value
+ */
+function wholeNumber(value) {
+  const text = optionText(value)?.trim();
+  if (!text || /[^\d.e+-]|[1-9]0*\.000$/i.test(text)) return text;
+  return Number.isInteger(Number(text)) ? Number(text) : text;
 }
 
 /** @param {RescheduleOptions} [options] */
@@ -907,8 +928,8 @@ function checkOptions(options) {
   for (const [name, max] of Object.entries(MAX_INTEGERS)) {
     if (name in given) checkRange(name, given[name], max);
   }
-  for (const [name, [min, max]] of Object.entries(DURATION_RANGES)) {
-    if (name in given) checkDuration(name, given[name], min, max);
+  for (const name of Object.keys(DURATION_RANGES)) {
+    if (name in given) checkDuration(name, given[name]);
   }
   for (const name of ["name", "label", "group"]) checkSize(name, String(given[name] ?? ""), MAX_TEXT_BYTES);
   const args = [given.args ?? []].flat();
@@ -945,21 +966,22 @@ function checkSchedule(name, spec) {
 }
 
 /**
+ * Returns the seconds of an option, or throws as a node does.
  * @param {string} name
  * @param {Duration} value
- * @param {number} min
- * @param {number} max
  */
-function checkDuration(name, value, min, max) {
+function checkDuration(name, value) {
+  const [min, max] = DURATION_RANGES[name];
   let seconds = NaN;
   try {
     seconds = parseDelay(value);
   } catch {
     // NaN is in no range.
   }
-  const hasDaysAfterOtherUnit = /[a-z].*[dw]/.test(String(value));
+  const hasInvalidDays = /([a-z].*|^\.\d+|\.)[dw]/.test(String(value)); // 1h1d, .5d or 1.d
   const isInRange = seconds >= min && seconds <= max;
-  if (!isInRange || hasDaysAfterOtherUnit) throw invalid(`${name}: ${inspect(value)} is not a duration from ${min}s to ${max / DAY}d; example: 10m`);
+  if (!isInRange || hasInvalidDays) throw invalid(`${name}: ${inspect(value)} is not a duration from ${min}s to ${max / DAY}d; example: 10m`);
+  return seconds;
 }
 
 /** @param {string} text */
@@ -1023,7 +1045,7 @@ function checkGrouping({ group, unique, parallel, key }) {
     if (unique || parallel) throw invalid(`${unique ? "unique" : "parallel"}: needs a group; example: acct-7`);
     return {};
   }
-  const text = String(group);
+  const text = wellFormedText(group);
   if (!/^\P{Cc}+$/u.test(text)) throw invalid(`group: ${inspect(text)} is empty or has control characters; example: acct-7`);
   if (unique) return { group: text, unique: true };
   return parallel ? { group: text, parallel: true } : { group: text };
@@ -1068,8 +1090,8 @@ function checkKind(kind) {
  * @param {number} max
  */
 function checkRange(name, value, max) {
-  const number = Number(String(value).trim() || NaN);
-  if (!Number.isInteger(number) || number < 0 || number > max) throw invalid(`${name}: ${value} is not from 0 to ${max}`);
+  const number = wholeNumber(value);
+  if (typeof number !== "number" || number < 0 || number > max) throw invalid(`${name}: ${value} is not from 0 to ${max}`);
 }
 
 // ---- web/clients/source/javascript/signals.mjs
@@ -1820,7 +1842,7 @@ class Submitter {
 async function newSubmission(kind, data, options, headerSource) {
   const query = submitQuery(options);
   segment(kind); // fails now, whether or not the call is gathered
-  const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
+  const key = submitKey(options) ?? (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
   const headers = headerSource.collect(options.headers);
   const input = await encode(data);
   return { kind, key, query, headers, input, start: now() };
@@ -1856,19 +1878,21 @@ function repliedJob({ id, state, durability, partial, job }, { kind, input }) {
 }
 
 /**
- * Returns a submission as a line of a batch, or undefined if the line might not mean exactly the same.
+ * Returns a submission as a line of a batch, or undefined if its options are large, or a number is invalid.
  * @param {Submission} submission
  */
 function batchLine({ kind, key, query, headers, input }) {
   const { name, label, arg, priority, retries, delay, run_at, max_backoff, group, unique, parallel } = query;
-  const timeout = parseTimeout(query.timeout);
-  if (typeof kind !== "string" || kind.startsWith(".")) return undefined; // a URL cannot have the segments . and ..
-  if (![key, name, label, delay, run_at, max_backoff, group].every((text) => typeof (text ?? "") === "string")) return undefined;
-  if (![priority, retries, timeout].every((number) => Number.isFinite(number ?? 0))) return undefined;
+  if (typeof priority === "string" || typeof retries === "string") return undefined;
+  let timeout;
+  try {
+    if (query.timeout !== undefined) timeout = checkDuration("timeout", query.timeout);
+  } catch {
+    return undefined;
+  }
   const args = arg.length > 0 ? arg : undefined;
   const members = JSON.stringify({ kind, key, name, label, args, priority, retries, timeout, delay, run_at, max_backoff, group, unique, parallel, headers });
-  const hasLoneSurrogate = members.includes("\\ud");
-  if (hasLoneSurrogate || members.length > MAX_GATHERED_OPTIONS) return undefined;
+  if (members.length > MAX_GATHERED_OPTIONS) return undefined;
   return `${members.slice(0, -1)},"data":"${input.body.toString("base64")}"}`;
 }
 
@@ -3714,7 +3738,7 @@ export class FakeClient extends Client {
     const priority = Number(query.priority ?? 0);
     const retries = Number(query.retries ?? 2);
     const grouping = checkGrouping(options);
-    const key = String(options.key || randomUUID());
+    const key = submitKey(options) ?? randomUUID();
     if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
     const input = body ?? Buffer.from((await encode(data)).body);
     const old = this.#byKey.get(key);

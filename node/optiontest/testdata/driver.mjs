@@ -1,5 +1,6 @@
 // Calls the JavaScript client for foreign_test.go, which describes the lines on stdin and stdout.
 
+import { Buffer } from "node:buffer";
 import { createInterface } from "node:readline";
 import { Client, FakeClient } from "../../../web/clients/workmanager.mjs";
 
@@ -24,6 +25,15 @@ const calls = {
   },
 };
 
+const types = {
+  json: (value) => value,
+  String,
+  BigInt,
+  Buffer: (value) => Buffer.from(String(value)),
+  Date: (value) => new Date(value),
+  object: (value) => ({ toString: () => String(value) }),
+};
+
 const camelCase = (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
 
 for await (const line of createInterface({ input: process.stdin })) {
@@ -31,8 +41,13 @@ for await (const line of createInterface({ input: process.stdin })) {
   const options = Object.fromEntries(Object.entries(request.options).map(([name, value]) => [camelCase(name), value]));
   let reply;
   try {
+    for (const [name, type] of Object.entries(request.types ?? {})) {
+      const value = request.options[name];
+      options[camelCase(name)] = Array.isArray(value) ? value.map(types[type]) : types[type](value);
+    }
     const queue = request.fake ? new FakeClient() : new Client();
     reply = { id: await calls[request.call](queue, { ...request, options }) };
+    if (request.types) reply.job = await queue.get(reply.id);
   } catch (error) {
     reply = { error: error.message, type: error.name, status: error.status };
   }

@@ -1,9 +1,14 @@
 """Calls the Python client for foreign_test.go, which describes the lines on stdin and stdout."""
 
+import enum
 import json
 import sys
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta
+from decimal import Decimal
+from pathlib import PurePath
 from unittest import mock
 
 import workmanager
@@ -44,12 +49,30 @@ def schedule(queue, request):
 
 
 CALLS = {"submit": submit, "gather": gather, "many": many, "reschedule": reschedule, "schedule": schedule}
+TYPES = {
+    "json": lambda value: value,
+    "str": str,
+    "float": float,
+    "bytes": lambda value: str(value).encode(),
+    "Decimal": lambda value: Decimal(float(value)),
+    "Enum": lambda value: enum.Enum("Choice", {"A": value}, type=str).A,
+    "IntEnum": lambda value: enum.IntEnum("Choice", {"A": value}).A,
+    "UUID": lambda value: uuid.UUID(int=int(value)),
+    "Path": PurePath,
+    "timedelta": lambda value: timedelta(seconds=value),
+    "datetime": lambda value: datetime.strptime(value, "%Y-%m-%dT%H:%M:%S%z"),
+}
 
 for line in sys.stdin:
     request = json.loads(line)
     try:
+        for name, type_name in request.get("types", {}).items():
+            value, convert = request["options"][name], TYPES[type_name]
+            request["options"][name] = list(map(convert, value)) if isinstance(value, list) else convert(value)
         with workmanager.FakeClient() if request["fake"] else workmanager.Client() as client:
             reply = {"id": CALLS[request["call"]](client, request)}
+            if "types" in request:
+                reply["job"] = client.get(reply["id"])
     except (workmanager.Error, TypeError, ValueError) as error:
         reply = {"error": str(error), "type": type(error).__name__, "status": getattr(error, "status", 0)}
     print(json.dumps(reply), flush=True)

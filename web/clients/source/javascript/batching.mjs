@@ -4,9 +4,9 @@ import { AsyncResource } from "node:async_hooks";
 import { Buffer } from "node:buffer";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { encode, newKey, now, parseTimeout, segment } from "./encoding.mjs";
+import { encode, newKey, now, segment } from "./encoding.mjs";
 import { isTooLarge } from "./errors.mjs";
-import { submitQuery } from "./options.mjs";
+import { checkDuration, submitKey, submitQuery } from "./options.mjs";
 import { queryString, RESPONSE_TIMEOUT } from "./transport.mjs";
 
 /** @import { Job, SubmitOptions } from "./models.mjs" */
@@ -211,7 +211,7 @@ export class Submitter {
 export async function newSubmission(kind, data, options, headerSource) {
   const query = submitQuery(options);
   segment(kind); // fails now, whether or not the call is gathered
-  const key = options.key || (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
+  const key = submitKey(options) ?? (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
   const headers = headerSource.collect(options.headers);
   const input = await encode(data);
   return { kind, key, query, headers, input, start: now() };
@@ -247,19 +247,21 @@ export function repliedJob({ id, state, durability, partial, job }, { kind, inpu
 }
 
 /**
- * Returns a submission as a line of a batch, or undefined if the line might not mean exactly the same.
+ * Returns a submission as a line of a batch, or undefined if its options are large, or a number is invalid.
  * @param {Submission} submission
  */
 export function batchLine({ kind, key, query, headers, input }) {
   const { name, label, arg, priority, retries, delay, run_at, max_backoff, group, unique, parallel } = query;
-  const timeout = parseTimeout(query.timeout);
-  if (typeof kind !== "string" || kind.startsWith(".")) return undefined; // a URL cannot have the segments . and ..
-  if (![key, name, label, delay, run_at, max_backoff, group].every((text) => typeof (text ?? "") === "string")) return undefined;
-  if (![priority, retries, timeout].every((number) => Number.isFinite(number ?? 0))) return undefined;
+  if (typeof priority === "string" || typeof retries === "string") return undefined;
+  let timeout;
+  try {
+    if (query.timeout !== undefined) timeout = checkDuration("timeout", query.timeout);
+  } catch {
+    return undefined;
+  }
   const args = arg.length > 0 ? arg : undefined;
   const members = JSON.stringify({ kind, key, name, label, args, priority, retries, timeout, delay, run_at, max_backoff, group, unique, parallel, headers });
-  const hasLoneSurrogate = members.includes("\\ud");
-  if (hasLoneSurrogate || members.length > MAX_GATHERED_OPTIONS) return undefined;
+  if (members.length > MAX_GATHERED_OPTIONS) return undefined;
   return `${members.slice(0, -1)},"data":"${input.body.toString("base64")}"}`;
 }
 

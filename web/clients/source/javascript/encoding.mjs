@@ -61,22 +61,13 @@ export async function encode(value) {
 }
 
 /**
- * Returns the seconds of a timeout such as "1.5s" or "10m", or NaN if it has another form.
- * @param {string | undefined} text
- */
-export function parseTimeout(text) {
-  if (text === undefined) return undefined;
-  const match = /^(\d+(?:\.\d{1,3})?)(ms|s|m|h)$/.exec(text);
-  return match ? Number(match[1]) * UNITS[match[2]] : NaN;
-}
-
-/**
  * Returns the seconds of a delay in any form that a node accepts, such as "1d12h", or throws.
  * @param {Duration} delay
  * @param {string} [name] The option's name, for the error.
  */
 export function parseDelay(delay, name = "delay") {
-  const text = String(duration(delay)).trim().replace(/^[\d.]+$/, "$&s");
+  const text = String(duration(delay)).trim();
+  if (text.length < 100 && /^(\d+\.?\d*|\.\d+)(e[-+]?\d\d?)?$/i.test(text)) return Number(text);
   const term = new RegExp(`(\\d+\\.?\\d*|\\.\\d+)(${Object.keys(UNITS).join("|")})`, "g");
   if (!text || text.length > 100 || text.replace(term, "") !== "") {
     throw new RangeError(`invalid ${name} ${inspect(text.slice(0, 100))}; example: 10m`);

@@ -39,6 +39,7 @@ import {
   rejectUnknown,
   scheduleSpec,
   startDelay,
+  submitKey,
   submitQuery,
 } from "./options.mjs";
 
@@ -163,7 +164,7 @@ export class FakeClient extends Client {
     const priority = Number(query.priority ?? 0);
     const retries = Number(query.retries ?? 2);
     const grouping = checkGrouping(options);
-    const key = String(options.key || randomUUID());
+    const key = submitKey(options) ?? randomUUID();
     if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
     const input = body ?? Buffer.from((await encode(data)).body);
     const old = this.#byKey.get(key);

@@ -13,6 +13,7 @@ import { describe, duration, invalid, property, rejectEmptyTime } from "./errors
 // A node's limits, which FakeClient enforces.
 export const DAY = 86400;
 const MAX_DELAY = 366 * DAY;
+/** @type {Record<string, number[]>} */
 const DURATION_RANGES = { timeout: [0, 30 * DAY], delay: [0, MAX_DELAY], max_backoff: [0.001, DAY], catch_up: [0, MAX_DELAY] };
 const MAX_INTEGERS = { priority: 9, retries: 100 };
 const MAX_TEXT_BYTES = 255;
@@ -155,7 +156,10 @@ export function filterParams(filter) {
   return params;
 }
 
-/** @param {SubmitOptions} options */
+/**
+ * Returns the options in the one form that a single request, a batch and FakeClient use. An invalid value becomes text.
+ * @param {SubmitOptions} options
+ */
 export function submitQuery(options) {
   const { name, label, args, priority, retries, timeout, delay, runAt, maxBackoff, group, unique, parallel, ack, ...rest } = options;
   // These two go in request headers.
@@ -165,20 +169,46 @@ export function submitQuery(options) {
   for (const [option, value] of Object.entries({ key: options.key, name, label, group })) checkText(option, value);
   for (const arg of [args].flat()) checkText("an element of args", arg);
   return {
-    name,
-    label,
-    arg: args === undefined || args === null ? [] : [args].flat().map(String),
-    priority,
-    retries,
-    timeout: duration(timeout),
-    delay: duration(signedSeconds(delay) <= 0 ? 0 : delay),
-    run_at: timestamp(runAt),
-    max_backoff: duration(maxBackoff),
-    group,
+    name: optionText(name),
+    label: optionText(label),
+    arg: [args ?? []].flat().map(wellFormedText),
+    priority: wholeNumber(priority),
+    retries: wholeNumber(retries),
+    timeout: optionText(duration(timeout)),
+    delay: optionText(duration(signedSeconds(delay) <= 0 ? 0 : delay)),
+    run_at: optionText(timestamp(runAt)),
+    max_backoff: optionText(duration(maxBackoff)),
+    group: optionText(group),
     unique: unique ? true : undefined,
     parallel: parallel ? true : undefined,
     ack,
   };
+}
+
+/** @param {SubmitOptions} options */
+export function submitKey({ key }) {
+  if (!key) return undefined;
+  return wellFormedText(key).replace(/^[ \t]+|[ \t]+$/g, "") || String(key); // HTTP trims a header
+}
+
+/** @param {unknown} value */
+function optionText(value) {
+  return value === undefined || value === null ? undefined : wellFormedText(value);
+}
+
+/** @param {unknown} value */
+function wellFormedText(value) {
+  return String(value).replace(/\p{Surrogate}/gu, "\ufffd");
+}
+
+/**
+ * Returns a value as a whole number, or else as text. A node accepts 3.0, but not 3.000, which may mean 3000.
+ * @param {unknown} value
+ */
+function wholeNumber(value) {
+  const text = optionText(value)?.trim();
+  if (!text || /[^\d.e+-]|[1-9]0*\.000$/i.test(text)) return text;
+  return Number.isInteger(Number(text)) ? Number(text) : text;
 }
 
 /** @param {RescheduleOptions} [options] */
@@ -240,8 +270,8 @@ export function checkOptions(options) {
   for (const [name, max] of Object.entries(MAX_INTEGERS)) {
     if (name in given) checkRange(name, given[name], max);
   }
-  for (const [name, [min, max]] of Object.entries(DURATION_RANGES)) {
-    if (name in given) checkDuration(name, given[name], min, max);
+  for (const name of Object.keys(DURATION_RANGES)) {
+    if (name in given) checkDuration(name, given[name]);
   }
   for (const name of ["name", "label", "group"]) checkSize(name, String(given[name] ?? ""), MAX_TEXT_BYTES);
   const args = [given.args ?? []].flat();
@@ -278,21 +308,22 @@ export function checkSchedule(name, spec) {
 }
 
 /**
+ * Returns the seconds of an option, or throws as a node does.
  * @param {string} name
  * @param {Duration} value
- * @param {number} min
- * @param {number} max
  */
-function checkDuration(name, value, min, max) {
+export function checkDuration(name, value) {
+  const [min, max] = DURATION_RANGES[name];
   let seconds = NaN;
   try {
     seconds = parseDelay(value);
   } catch {
     // NaN is in no range.
   }
-  const hasDaysAfterOtherUnit = /[a-z].*[dw]/.test(String(value));
+  const hasInvalidDays = /([a-z].*|^\.\d+|\.)[dw]/.test(String(value)); // 1h1d, .5d or 1.d
   const isInRange = seconds >= min && seconds <= max;
-  if (!isInRange || hasDaysAfterOtherUnit) throw invalid(`${name}: ${inspect(value)} is not a duration from ${min}s to ${max / DAY}d; example: 10m`);
+  if (!isInRange || hasInvalidDays) throw invalid(`${name}: ${inspect(value)} is not a duration from ${min}s to ${max / DAY}d; example: 10m`);
+  return seconds;
 }
 
 /** @param {string} text */
@@ -356,7 +387,7 @@ export function checkGrouping({ group, unique, parallel, key }) {
     if (unique || parallel) throw invalid(`${unique ? "unique" : "parallel"}: needs a group; example: acct-7`);
     return {};
   }
-  const text = String(group);
+  const text = wellFormedText(group);
   if (!/^\P{Cc}+$/u.test(text)) throw invalid(`group: ${inspect(text)} is empty or has control characters; example: acct-7`);
   if (unique) return { group: text, unique: true };
   return parallel ? { group: text, parallel: true } : { group: text };
@@ -401,6 +432,6 @@ export function checkKind(kind) {
  * @param {number} max
  */
 function checkRange(name, value, max) {
-  const number = Number(String(value).trim() || NaN);
-  if (!Number.isInteger(number) || number < 0 || number > max) throw invalid(`${name}: ${value} is not from 0 to ${max}`);
+  const number = wholeNumber(value);
+  if (typeof number !== "number" || number < 0 || number > max) throw invalid(`${name}: ${value} is not from 0 to ${max}`);
 }

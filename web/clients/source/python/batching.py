@@ -13,10 +13,10 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 from urllib.parse import urlencode
 
-from .encoding import _duration, _encode, _given, _new_key, _seconds, _segment, _timestamp, _to_json
+from .encoding import _encode, _given, _new_key, _option_text, _segment
 from .errors import Error
 from .models import Job, Submission
-from .options import _options_to_send
+from .options import _MAX_INTEGERS, _check_duration, _options_to_send
 from .transport import _RESPONSE_TIMEOUT, _decode_json, _Failure, _Node, _Request
 
 if TYPE_CHECKING:
@@ -33,6 +33,7 @@ _MAX_GATHERED_INPUT = 16 << 10
 _MAX_GATHERED_OPTIONS = 2 << 10
 
 _NDJSON = {"Content-Type": "application/x-ndjson"}
+_to_unicode_json = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
 class _HasLine(Protocol):
@@ -89,11 +90,7 @@ class _SubmitCall:
     def __init__(self, submission: Submission) -> None:
         self.submission = submission
         options = _options_to_send(submission)
-        for name in options.keys() & ("timeout", "delay", "max_backoff"):
-            options[name] = _duration(options[name])
-        if "run_at" in options:
-            options["run_at"] = _timestamp(options["run_at"])
-        key = options.pop("key", None) or None
+        key = options.pop("key", None)
         if not key and "unique" not in options:  # a unique job that is sent twice replaces itself
             key = _new_key()
         body, media_type = _encode(submission.data)
@@ -104,7 +101,7 @@ class _SubmitCall:
             headers["Workmanager-Headers"] = urlencode(query.pop("headers"))
         self.request = _Request("POST", f"/v1/kinds/{_segment(submission.kind)}/jobs", query, body, headers)
         options.pop("ack", None)  # it belongs to the batch
-        self.members = _given({"kind": submission.kind, "key": key, **options})
+        self.members = _given({"kind": _option_text(submission.kind), "key": key, **options})
         self.line = b""  # encoded only if the call has to wait
         self.job: Job | None = None
         self.wakeup = threading.Lock()  # released once; a lock is cheaper than an Event
@@ -112,27 +109,16 @@ class _SubmitCall:
 
 
 def _batch_line(members: dict[str, Any], body: bytes) -> bytes:
-    """Return a job as a line of a batch, or b"" if its options are large or might not mean exactly the same."""
-    if members["kind"] in (".", ".."):  # a URL cannot have these segments
+    """Return a job as a line of a batch, or b"" if its options are large, or JSON cannot express them."""
+    if any(isinstance(members.get(name), str) for name in _MAX_INTEGERS):
         return b""
-    for name, value in members.items():
-        if name in ("priority", "retries"):
-            is_exact = type(value) is int
-        elif name in ("unique", "parallel", "headers"):
-            is_exact = True
-        elif name == "args":
-            is_exact = all(type(arg) is str for arg in value)  # a query and JSON differ on an Enum
-        else:
-            is_exact = isinstance(value, str) and value != ""
-        if not is_exact:
-            return b""
-    if "timeout" in members:
-        members["timeout"] = _seconds(members["timeout"])
-        if not members["timeout"]:
-            return b""
-    text = _to_json(members).encode()
-    has_surrogate = b"\\ud" in text
-    if has_surrogate or len(text) > _MAX_GATHERED_OPTIONS:
+    try:
+        if "timeout" in members:
+            members["timeout"] = _check_duration("timeout", members["timeout"])
+        text = _to_unicode_json(members).encode()
+    except (Error, UnicodeEncodeError):
+        return b""
+    if len(text) > _MAX_GATHERED_OPTIONS:
         return b""
     return b'%s,"data":"%s"}\n' % (text[:-1], base64.b64encode(body))
 

@@ -65,10 +65,10 @@ def _duration(value: Duration | None) -> str | None:
     return f"{value:.3f}s" if isinstance(value, (int, float)) else str(value)
 
 
-def _seconds(duration: str) -> float | None:
-    """Return the seconds of a duration such as "1.5s" or "10m", or None if it has another form."""
-    match = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]{1,3})?)(ms|s|m|h)", duration)
-    return float(match[1]) * _UNITS[match[2]] if match else None
+def _option_text(value: object) -> str:
+    if isinstance(value, (bytes, bytearray)):
+        return value.decode(errors="surrogateescape")
+    return str.__str__(value) if isinstance(value, str) else str(value)  # the value of a string Enum, not its name
 
 
 def _parse_delay(delay: Duration, name: str = "delay") -> float:
@@ -76,8 +76,8 @@ def _parse_delay(delay: Duration, name: str = "delay") -> float:
     text = str(_duration(delay)).strip()
     number = r"[0-9]+\.?[0-9]*|\.[0-9]+"
     term = f"({number})({'|'.join(_UNITS)})"
-    if re.fullmatch(number, text):
-        text += "s"
+    if len(text) < 100 and re.fullmatch(f"({number})([eE][-+]?[0-9][0-9]?)?", text):
+        return float(text)
     if len(text) > 100 or not re.fullmatch(f"(?:{term})+", text):
         raise ValueError(f"invalid {name} {text[:100]!r}; example: 10m")
     return sum(float(count) * _UNITS[unit] for count, unit in re.findall(term, text))

@@ -169,13 +169,13 @@ class FakeClient(Client):
         _check_submission(submission)
         kind = submission.kind
         options = _options_to_send(submission)
-        key = str(options.get("key") or _new_key())
+        key = options.get("key") or _new_key()
         job = Job(
             id=str(uuid.uuid4()),
             state="queued",
             kind=kind,
             attempts=0,
-            priority=int(float(options.get("priority", 0))),
+            priority=options.get("priority", 0),
             created_at=datetime.now(timezone.utc).isoformat(),
             durability="local",
         )
@@ -185,9 +185,9 @@ class FakeClient(Client):
             job["labels"] = [options["label"]]
         job.update(_check_grouping(options))
         has_delay = _start_delay(options) > 0
-        args = [str(arg) for arg in options.get("args", ())]
+        args = options.get("args", [])
         timeout = _parse_delay(options.get("timeout", 0)) or None
-        retries = int(float(options.get("retries", _DEFAULT_RETRIES)))
+        retries = options.get("retries", _DEFAULT_RETRIES)
         headers = dict(options.get("headers", {}))
         with self._lock:
             entry = self._by_key.setdefault(key, _FakeJob(job, body, args, timeout, retries, has_delay, headers))

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, cast
 
-from .encoding import _duration, _encode, _given, _parse_delay, _segment, _timestamp, _zero_if_negative
+from .encoding import _duration, _encode, _given, _option_text, _parse_delay, _segment, _timestamp, _zero_if_negative
 from .errors import _describe, _invalid, log
 from .models import Duration, Filter, Job, Submission, _HeadersFunction
 
@@ -93,10 +93,33 @@ def _check_headers(headers: object) -> dict[str, str]:
 
 
 def _options_to_send(submission: Submission) -> dict[str, Any]:
-    options = dict(submission.options)
-    if "delay" in options:
-        options["delay"] = _zero_if_negative(options["delay"])
-    return options
+    """Return the options in the one form that a single request, a batch and FakeClient use."""
+    return _given({name: _normalize_option(name, value) for name, value in submission.options.items()})
+
+
+def _normalize_option(name: str, value: Any) -> object:
+    """Return what a single request of release 0.9.0 stored, so that keys still match. An invalid value becomes text."""
+    if name in ("unique", "parallel", "headers"):
+        return value
+    if name == "args":  # here a string Enum gives its name
+        return [_option_text(arg) if isinstance(arg, bytes) else str(arg) for arg in value]
+    if name in _DURATION_RANGES:
+        return _duration(_zero_if_negative(value) if name == "delay" else value)
+    text = _option_text(_timestamp(value) if name == "run_at" else value)
+    if name == "key":
+        if text == object.__repr__(value):  # another object may get the same address
+            raise TypeError(f'key must be a string, not {text}; example: "acct-7"')
+        return (text.strip(" \t") or text) if value else None  # HTTP trims a header
+    return _whole_number(text) if name in _MAX_INTEGERS else text
+
+
+def _whole_number(text: str) -> int | str:
+    """Return the whole number in a text, or else the text. A node accepts 3.0, but not 3.000, which may mean 3000."""
+    with contextlib.suppress(ValueError):
+        number = float(text.encode())
+        if number.is_integer() and not re.search(r"[1-9]0*\.000\s*$", text):
+            return int(number)
+    return text
 
 
 def _check_kind(kind: str) -> None:
@@ -135,7 +158,7 @@ def _check_submission(submission: Submission) -> None:
     _segment(submission.kind)  # a Client sends the kind in a path
     _check_options(options)
     _check_headers(options.get("headers", {}))
-    if options.get("key") and not re.fullmatch(r"[!-~]{1,255}", str(options["key"])):
+    if "key" in options and not re.fullmatch(r"[!-~]{1,255}", options["key"]):
         raise _invalid("key: must be 1 to 255 visible ASCII characters")
     _check_grouping(options)
 
@@ -146,7 +169,7 @@ def _check_options(options: Mapping[str, Any]) -> None:
         if name in _MAX_INTEGERS:
             _check_range(name, value, _MAX_INTEGERS[name])
         elif name in _DURATION_RANGES:
-            _check_duration(name, value, *_DURATION_RANGES[name])
+            _check_duration(name, value)
         elif name in ("name", "label", "group"):
             _check_size(name, str(value), _MAX_TEXT_BYTES)
     args = " ".join(map(str, options.get("args", ())))
@@ -184,19 +207,18 @@ def _check_schedule(name: str, spec: Mapping[str, Any]) -> None:
 
 
 def _check_range(name: str, value: object, maximum: int) -> None:
-    """Raise Error unless value is a whole number in range. A node accepts 3.0, but not 3.000, which may mean 3000."""
-    text = str(value)
-    with contextlib.suppress(ValueError):
-        if float(text.encode()) in range(maximum + 1) and not re.search(r"[1-9]0*\.000$", text):
-            return
-    raise _invalid(f"{name}: {text} is not a whole number from 0 to {maximum}")
+    if _whole_number(str(value)) not in range(maximum + 1):
+        raise _invalid(f"{name}: {value} is not a whole number from 0 to {maximum}")
 
 
-def _check_duration(name: str, value: Duration, minimum: float, maximum: float) -> None:
-    has_days_after_other_unit = re.search(r"[a-z].*[dw]", str(_duration(value)))
+def _check_duration(name: str, value: Duration) -> float:
+    """Return the seconds of an option, or raise Error as a node does."""
+    minimum, maximum = _DURATION_RANGES[name]
+    has_invalid_days = re.search(r"([a-z].*|^\.\d+|\.)[dw]", str(_duration(value)))  # 1h1d, .5d or 1.d
     with contextlib.suppress(ValueError):
-        if minimum <= _parse_delay(value) <= maximum and not has_days_after_other_unit:
-            return
+        seconds = _parse_delay(value)
+        if minimum <= seconds <= maximum and not has_invalid_days:
+            return seconds
     raise _invalid(f"{name}: {value!r} is not a duration from {minimum}s to {maximum // _DAY}d; example: 10m")
 
 
@@ -246,7 +268,7 @@ def _check_grouping(options: Mapping[str, Any]) -> Job:
         if modes:
             raise _invalid(f"{next(iter(modes))}: needs a group; example: acct-7")
         return cast(Job, {})
-    group = str(options["group"])
+    group = options["group"]
     if not re.fullmatch(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+", group):
         raise _invalid(f"group: {group!r} is empty, or is not text without control characters; example: acct-7")
     return cast(Job, {"group": group, **modes})
