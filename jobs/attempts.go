@@ -19,12 +19,14 @@ const SuspectLosses = 2
 // firstIsolation is the Isolation of a new suspect.
 const firstIsolation = 30 * time.Second
 
-// The errors of a lost attempt. The loss that fails the job gets another error, which ends in lossHint.
+// LossHint ends the error of a job that has lost too many workers. Every idle Celery worker searches for it.
+const LossHint = "the job may be killing its worker"
+
+// The errors of a lost attempt. The loss that fails the job gets another error, which ends in LossHint.
 // RecentTries stops at that error, so a retry of the job counts losses from zero.
 const (
 	lossExpired     = "the lease expired"
 	lossQuarantined = "the worker was quarantined"
-	lossHint        = "; the job may be killing its worker"
 
 	// oldLossExpired is the text of lossExpired in earlier releases.
 	oldLossExpired = "nothing was heard of the worker any more"
@@ -37,7 +39,7 @@ func (t Task) RecentTries() []Try {
 		if !try.Lost {
 			failures++
 		}
-		if failures > t.Failures || try.Lost && strings.HasSuffix(try.Error, lossHint) {
+		if failures > t.Failures || try.Lost && strings.HasSuffix(try.Error, "; "+LossHint) {
 			return t.Tries[i+1:]
 		}
 	}
@@ -101,9 +103,9 @@ func (t Task) applyLossLimits() Task {
 	t.Phase = Over
 	switch last := &t.Tries[len(t.Tries)-1]; {
 	case len(lostAlone) >= MaxLost:
-		last.Error = fmt.Sprintf("%d workers were lost while running this job%s", len(workers), lossHint)
+		last.Error = fmt.Sprintf("%d workers were lost while running this job; %s", len(workers), LossHint)
 	case losses >= MaxLostAttempts:
-		last.Error = fmt.Sprintf("%d attempts were lost, on %s%s", losses, Plural(len(workers), "worker"), lossHint)
+		last.Error = fmt.Sprintf("%d attempts were lost, on %s; %s", losses, Plural(len(workers), "worker"), LossHint)
 	default:
 		t.Phase = Ready
 	}

@@ -110,6 +110,31 @@ func (f Filter) For(ctx context.Context) (Filter, bool) {
 // ByError reports whether the filter has a condition on the error.
 func (f *Filter) ByError() bool { return f.Error != "" || len(f.ErrorKeys) > 0 }
 
+// ReadCost classifies a request that lists or counts jobs. A request waits only for others of its class.
+type ReadCost int
+
+// The classes of requests.
+const (
+	CostLookup ReadCost = iota // is served from counters and indexes; workers, autoscalers and cancels depend on it
+	CostScan                   // may read every job, or summarize all runs
+	CostSort                   // reads and sorts all matching jobs
+)
+
+// Cost returns the class of a request for the jobs that match f, which may be nil.
+func (f *Filter) Cost() ReadCost {
+	switch {
+	case f == nil:
+		return CostLookup
+	case f.Sort != "":
+		return CostSort
+	case f.Error == LossHint && len(f.ErrorKeys) == 0: // the store finds these jobs through its tallies
+		return CostLookup
+	case f.ByError():
+		return CostScan
+	}
+	return CostLookup
+}
+
 // Chains reports whether a hash job can match.
 func (f *Filter) Chains() bool {
 	hasTags := f.Run != "" || f.Label != "" || f.Name != ""

@@ -20,14 +20,16 @@ import (
 
 // Browser lists, groups and changes many jobs at once, limited to the jobs visible to the caller.
 type Browser interface {
-	// Admit waits for a slot in which to list or count jobs. Scans, which may be slow, have slots of their own.
+	// Admit waits for a slot in which to list or count jobs. Each class of request has slots of its own.
 	// Act takes its slots itself.
-	Admit(ctx context.Context, isScan bool) (release func(), err error)
+	Admit(ctx context.Context, cost jobs.ReadCost) (release func(), err error)
 	Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error)
 	// MayHaveNames reports for each name whether a job of a kind may have it. Only false is certain.
 	MayHaveNames(ctx context.Context, kind string, names []string) ([]bool, error)
 	// JobsWithIDSuffix returns the jobs whose IDs end in suffix, newest first.
 	JobsWithIDSuffix(ctx context.Context, suffix []byte) ([]jobs.View, error)
+	// NewestJobWithIDSuffix stops at the first of those jobs.
+	NewestJobWithIDSuffix(ctx context.Context, suffix []byte) ([]jobs.View, error)
 	// Runs, Failures and Kinds group the jobs that match f, and return at most limit groups.
 	Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunList, error)
 	Failures(ctx context.Context, f jobs.Filter, limit int) (api.FailureList, error)
@@ -250,7 +252,7 @@ func resolveStart(req *api.ActionRequest) error {
 		}
 		return nil
 	}
-	if req.Filter == nil || !jobs.Waiting(req.Filter.State).IsDelay() {
+	if req.Filter != nil && !jobs.Waiting(req.Filter.State).IsDelay() {
 		return jobs.Invalid("body", "filter", "value_error.missing", `reschedule needs the state retrying, snoozed or scheduled; example: {"state":"retrying","kind":"mail"}`)
 	}
 	var at time.Time

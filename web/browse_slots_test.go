@@ -13,7 +13,7 @@ import (
 
 type browserWithoutSlots struct{ Browser }
 
-func (browserWithoutSlots) Admit(context.Context, bool) (func(), error) {
+func (browserWithoutSlots) Admit(context.Context, jobs.ReadCost) (func(), error) {
 	return nil, jobs.Errorf(jobs.CodeBusy, "no slot")
 }
 

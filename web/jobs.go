@@ -86,7 +86,8 @@ type listRequest struct {
 	filter *jobs.Filter  // nil for a plain list
 	query  string        // all parameters, as in the URL
 
-	idSuffix []byte // if set, the request has no other parameter
+	idSuffix []byte // if set, the request has no other parameter than first
+	first    bool   // stop at the newest match of idSuffix
 }
 
 func (q *listRequest) read(p *params) error {
@@ -94,6 +95,10 @@ func (q *listRequest) read(p *params) error {
 	q.limit = p.number("limit", min(defaultPage, p.limits.ListJobs), 1, p.limits.ListJobs)
 	q.after, _ = p.get("after")
 	q.idSuffix = p.idSuffix()
+	q.first = p.flag("first")
+	if q.first && q.idSuffix == nil {
+		p.problems.add(jobs.Invalid("query", "first", "value_error.extra", "allowed only with %s", idSuffixParam))
+	}
 	q.given = p.filter()
 	q.State = q.given.State
 	f, err := filterOf("query", &q.given)

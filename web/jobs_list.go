@@ -40,7 +40,7 @@ const pageTopic = "jobs"
 func (s *jobServer) listJobs(ctx context.Context, req listRequest) (list api.JobList, err error) {
 	_, node, _ := strings.Cut(req.after, ".")
 	if node == "" || node == s.node || !s.pair.Paired() {
-		return withSlot(s.browser, isListScan, s.localPage)(ctx, req)
+		return withSlot(s.browser, listCost, s.localPage)(ctx, req)
 	}
 	if err := reserve(ctx, req.limit, jobItemBytes); err != nil {
 		return list, err
@@ -65,7 +65,7 @@ func (s *jobServer) localPage(ctx context.Context, req listRequest) (api.JobList
 		return api.JobList{}, err
 	}
 	if req.idSuffix != nil {
-		return s.listByIDSuffix(ctx, req.idSuffix)
+		return s.listByIDSuffix(ctx, req)
 	}
 	suffix := "." + s.node
 	req.after = strings.TrimSuffix(req.after, suffix) // the store rejects any other suffix
@@ -84,7 +84,7 @@ func (s *jobServer) servePage(ctx context.Context, query string) (io.ReadCloser,
 	if err := p.problems.err(); err != nil {
 		return nil, err
 	}
-	list, err := withSlot(s.browser, isListScan, s.localPage)(ctx, req)
+	list, err := withSlot(s.browser, listCost, s.localPage)(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -108,15 +108,19 @@ func (p *params) idSuffix() []byte {
 	if err != nil || len(text) != idSuffixDigits {
 		p.problems.add(jobs.Invalid("query", idSuffixParam, "value_error.str.regex", "%q is not %d hexadecimal digits; example: 60c4e801", jobs.Clip(text), idSuffixDigits))
 	}
-	if others := strict(idSuffixParam).unknownParams(p.r.URL.RawQuery); len(others) > 0 {
+	if others := strict(idSuffixParam, "first").unknownParams(p.r.URL.RawQuery); len(others) > 0 {
 		p.problems.add(jobs.Invalid("query", idSuffixParam, "value_error.extra", "cannot be combined with %q", jobs.Clip(others[0])))
 	}
 	return suffix
 }
 
-// listByIDSuffix returns the only page of the jobs whose IDs end in suffix.
-func (s *jobServer) listByIDSuffix(ctx context.Context, suffix []byte) (api.JobList, error) {
-	found, err := s.browser.JobsWithIDSuffix(ctx, suffix)
+// listByIDSuffix returns the only page of the jobs whose IDs end in req.idSuffix.
+func (s *jobServer) listByIDSuffix(ctx context.Context, req listRequest) (api.JobList, error) {
+	find := s.browser.JobsWithIDSuffix
+	if req.first {
+		find = s.browser.NewestJobWithIDSuffix
+	}
+	found, err := find(ctx, req.idSuffix)
 	list := api.JobList{Jobs: make([]api.Job, len(found)), Filters: []string{idSuffixParam}}
 	for i, v := range found {
 		list.Jobs[i] = wire.JobOf(v)

@@ -365,8 +365,9 @@ paths:
           in: query
           description: >-
             The last 8 digits of an ID, as the dashboard shows them. Lists up to 20 jobs, newest first, and allows no other
-            parameter. It reads every ID, and returns 503 after 2 s.
+            parameter than `first`. It reads every ID, and returns 503 after 2 s.
           schema: {type: string, pattern: '^[0-9a-fA-F]{8}$'}
+        - {name: first, in: query, description: 'With `id_suffix`: stop at the newest match.', schema: {type: boolean}}
         - $ref: '#/components/parameters/BySince'
         - {name: order, in: query, description: Sort order., schema: {type: string, enum: [oldest, newest]}}
         - name: sort
@@ -2138,7 +2139,7 @@ paths:
         Jobs submitted later are not affected. An action that takes over a second continues in the
         background; each caller may have four such actions.
 
-        `reschedule` needs a filter whose state is `retrying`, `snoozed` or `scheduled`.
+        `reschedule` needs `ids`, or a filter whose state is `retrying`, `snoozed` or `scheduled`.
       requestBody:
         required: true
         description: At most 1 MiB.

@@ -16,7 +16,7 @@ var (
 	submitQuery  = enqueueQuery.with("lease", "worker")
 	kindQuery    = strict(programQuery.names...).with(optionParams(inStrictQuery, programJob)...)
 	workQuery    = lenient("lease", "worker", "wait", "jobs", "enforce_timeout", "cores", "memory", "arch", "unconfined", "as")
-	listQuery    = lenient(filterParams()...).with("limit", "order", "sort", "after", idSuffixParam)
+	listQuery    = lenient(filterParams()...).with("limit", "order", "sort", "after", idSuffixParam, "first")
 	summaryQuery = lenient(filterParams(append([]string{"state", "group"}, listOnlyParams...)...)...).with("limit")
 	feedParams   = []string{"kind", "after", "limit", "wait"}
 )

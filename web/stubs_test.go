@@ -53,7 +53,7 @@ func (emptyBrowser) Previews(context.Context, []jobs.ID) (map[jobs.ID]string, er
 	return nil, nil
 }
 
-func (emptyBrowser) Admit(context.Context, bool) (func(), error) { return func() {}, nil }
+func (emptyBrowser) Admit(context.Context, jobs.ReadCost) (func(), error) { return func() {}, nil }
 
 func (emptyBrowser) Watched([]string) []string { return nil }
 

@@ -62,13 +62,9 @@ var mayHideValueSQL = "instr(error, '…') OR " + isClippedSQL + " OR " + isOthe
 // mayHideTextSQL is the condition that the key of a tally may differ from the errors of its jobs.
 var mayHideTextSQL = "instr(error, '#') OR instr(error, '{}') OR " + mayHideValueSQL
 
-const (
-	// lossHint ends the error of a job that has lost too many workers. Every idle Celery worker searches for it.
-	lossHint = "the job may be killing its worker"
-	// mayHaveLossSQL is the condition that a tally may have such jobs. Their errors are short and quote nothing, so
-	// only a job's name can mask the hint. The search skips other errors whose keys omit the hint.
-	mayHaveLossSQL = "error LIKE '%" + lossHint + "%' OR error GLOB '*{}*' OR " + isOtherSQL
-)
+// mayHaveLossSQL is the condition that a tally may have jobs with jobs.LossHint. Their errors are short and quote
+// nothing, so only a job's name can mask the hint. The search skips other errors whose keys omit the hint.
+const mayHaveLossSQL = "error LIKE '%" + jobs.LossHint + "%' OR error GLOB '*{}*' OR " + isOtherSQL
 
 // hasEarlierKeys reports whether one of the filter's ErrorKeys may be a truncated or a literal key.
 func (sel *selection) hasEarlierKeys() bool {
@@ -132,7 +128,7 @@ func (sel *selection) tallyErrors() (where string) {
 	if sel.Waiting == jobs.WaitRetrying { // the tallies of open jobs have no error
 		return ""
 	}
-	if sel.Error == lossHint {
+	if sel.Error == jobs.LossHint {
 		where = " AND (" + mayHaveLossSQL + ")"
 	} else if sel.Error != "" {
 		where = " AND (" + sel.containsError("error") + " OR " + mayHideTextSQL + ")"

@@ -20,3 +20,16 @@ func (s *Browser) IDsWithSuffix(ctx context.Context, suffix []byte, owner string
 	ids, err := sqlrows.Collect(ctx, s.query, idSuffixSQL, scanID, start, suffix, owner, limit)
 	return ids, s.readError("find jobs by the end of their ID", err)
 }
+
+// The query reads rows from the newest to the match. It returns only one, so the driver can always interrupt it.
+const nthIDSuffixSQL = `
+SELECT id FROM jobs INDEXED BY jobs_created
+WHERE substr(id, ?1) = ?2 AND (?3 = '' OR owner = ?3) ORDER BY created_at DESC LIMIT 1 OFFSET ?4`
+
+// NthIDWithSuffix is like IDsWithSuffix, but skips n matches and returns at most one. The cost grows with the number of
+// jobs that are newer than that match.
+func (s *Browser) NthIDWithSuffix(ctx context.Context, suffix []byte, owner string, n int) ([]jobs.ID, error) {
+	start := len(jobs.ID{}) - len(suffix) + 1
+	ids, err := sqlrows.Collect(ctx, s.query, nthIDSuffixSQL, scanID, start, suffix, owner, n)
+	return ids, s.readError("find a job by the end of its ID", err)
+}

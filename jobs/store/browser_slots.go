@@ -7,27 +7,24 @@ import (
 	"workmanager/jobs"
 )
 
-// The numbers of concurrent browsing requests. A scan may read every job, or summarize all runs. A lookup reads only
-// tallies and a bounded number of jobs. Workers and autoscalers depend on lookups, which therefore never wait for scans.
+// The numbers of concurrent browsing requests, for each jobs.ReadCost.
 const (
+	sortSlots   = 1
 	scanSlots   = 2
 	lookupSlots = 3
 )
 
-// slotPool is a semaphore of which no client can hold all slots.
+// slotPool is a semaphore of which no client can hold all slots, unless there is only one.
 type slotPool struct {
 	all     chan struct{}
 	byOwner sync.Map // a chan struct{} for each client
 }
 
-// Admit waits for a slot for a scan or a lookup, or until ctx is done. A request that lists or counts jobs holds one slot
+// Admit waits for a slot of the given class, or until ctx is done. A request that lists or counts jobs holds one slot
 // while it reads, so that such requests never occupy the connections that leases and replication need.
-func (s *Browser) Admit(ctx context.Context, isScan bool) (release func(), _ error) {
-	pool := &s.lookups
-	if isScan {
-		pool = &s.scans
-	}
-	own := make(chan struct{}, cap(pool.all)-1)
+func (s *Browser) Admit(ctx context.Context, cost jobs.ReadCost) (release func(), _ error) {
+	pool := &s.slots[cost]
+	own := make(chan struct{}, max(cap(pool.all)-1, 1))
 	if owner := jobs.OwnerOf(ctx); owner != "" {
 		shared, _ := pool.byOwner.LoadOrStore(owner, own)
 		own = shared.(chan struct{})

@@ -40,8 +40,8 @@ func TestTallies_queriesUseTheNarrowerIndex(t *testing.T) {
 		"fleet's backlog":    {countsByOwnerSQL, byKind},
 		"kind":               {matching(jobs.Filter{Kind: "k"}, ""), byKind},
 		"owner's kind":       {matching(jobs.Filter{Kind: "k", Owner: "o"}, ""), byKind},
-		"lost tasks":         {matching(jobs.Filter{Error: lossHint}, jobs.StateFailed), byRank},
-		"owner's lost tasks": {matching(jobs.Filter{Error: lossHint, Owner: "o"}, jobs.StateFailed), byRank},
+		"lost tasks":         {matching(jobs.Filter{Error: jobs.LossHint}, jobs.StateFailed), byRank},
+		"owner's lost tasks": {matching(jobs.Filter{Error: jobs.LossHint, Owner: "o"}, jobs.StateFailed), byRank},
 		"owner":              {matching(jobs.Filter{Owner: "o"}, jobs.StateCompleted), byOwner},
 		"run":                {matching(jobs.Filter{Owner: "o", Run: "r", Kind: "k"}, jobs.StateFailed), byOwner},
 		"one tally":          {tallySQL, byOwner},
@@ -89,7 +89,7 @@ func TestTallies_searchForLossesFindsAllAndSkipsOtherFailures(t *testing.T) {
 	for i := range maxErrors + 1 {
 		fail("crowded", "", fmt.Sprintf("rule %d: no 'order' 12345", i))
 	}
-	const loss = "3 workers were lost while running this job; " + lossHint
+	const loss = "3 workers were lost while running this job; " + jobs.LossHint
 	const losses = 3
 	fail("", "", loss)
 	fail("", "killing", loss) // the name masks the hint
@@ -101,7 +101,7 @@ func TestTallies_searchForLossesFindsAllAndSkipsOtherFailures(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	f := jobs.Filter{Error: lossHint}
+	f := jobs.Filter{Error: jobs.LossHint}
 	page, _, _, err := s.Browser.Find(ctx, jobs.ListQuery{Filter: &f, State: jobs.StateFailed, Limit: 200})
 	if err != nil || len(page) != losses {
 		t.Errorf("listed %d jobs, %v; want %d", len(page), err, losses)

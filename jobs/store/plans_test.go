@@ -127,7 +127,8 @@ func TestPlans(t *testing.T) {
 		"count_parallel": {countParallelSQL, "CO-ROUTINE (subquery-1); SEARCH members USING PRIMARY KEY (owner=? AND key=? AND state=?); SCAN (subquery-1)"},
 		"first_held":     {firstHeldSQL, "CO-ROUTINE h; SEARCH tasks USING COVERING INDEX tasks_held (kind=?); SCAN h; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SEARCH j USING INTEGER PRIMARY KEY (rowid=?)"},
 
-		"id_suffix": {idSuffixSQL, "SCAN i USING COVERING INDEX sqlite_autoindex_jobs_1; SEARCH j USING INTEGER PRIMARY KEY (rowid=?); USE TEMP B-TREE FOR ORDER BY"},
+		"nth_id_suffix": {nthIDSuffixSQL, "SCAN jobs USING INDEX jobs_created"}, // no sort, so it stops at the match
+		"id_suffix":     {idSuffixSQL, "SCAN i USING COVERING INDEX sqlite_autoindex_jobs_1; SEARCH j USING INTEGER PRIMARY KEY (rowid=?); USE TEMP B-TREE FOR ORDER BY"},
 		// The tallies are read once, however many kinds there are.
 		"latest_by_kind": {namedArg.ReplaceAllString(latestByKindSQL(&selection{state: jobs.StateCompleted}, []string{"a", "b"}, 50), "?"),
 			"CO-ROUTINE y; SCAN tallies USING COVERING INDEX tallies_rank; USE TEMP B-TREE FOR GROUP BY; SCAN y; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); CORRELATED LIST SUBQUERY 3; " +

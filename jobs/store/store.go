@@ -45,8 +45,9 @@ func newStore(dir string, lock *os.File, opt Options) *Store {
 	s := &Store{core: c, lock: lock}
 	s.Blobs = &Blobs{core: c}
 	s.Browser = &Browser{core: c}
-	s.Browser.scans.all = make(chan struct{}, scanSlots)
-	s.Browser.lookups.all = make(chan struct{}, lookupSlots)
+	s.Browser.slots[jobs.CostSort].all = make(chan struct{}, sortSlots)
+	s.Browser.slots[jobs.CostScan].all = make(chan struct{}, scanSlots)
+	s.Browser.slots[jobs.CostLookup].all = make(chan struct{}, lookupSlots)
 	s.ResultQueue = &ResultQueue{core: c}
 	s.JobTable = &JobTable{core: c, browser: s.Browser}
 	s.Registry = &Registry{core: c, blobs: s.Blobs}
@@ -164,8 +165,8 @@ type Replica struct {
 // Browser filters, counts and groups jobs, and tracks the runs that are in progress.
 type Browser struct {
 	*core
-	heartbeats     Heartbeats
-	scans, lookups slotPool
+	heartbeats Heartbeats
+	slots      [jobs.CostSort + 1]slotPool
 }
 
 // Registry reads the registered programs and the pauses.

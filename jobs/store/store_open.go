@@ -22,7 +22,7 @@ import (
 
 const (
 	// readers is the number of read-only connections. Browsing leaves four of them for everything else.
-	readers = 4 + scanSlots + lookupSlots
+	readers = 4 + sortSlots + scanSlots + lookupSlots
 	// bootsKept is how many boots (starts of the node) are recorded. A reader whose cursor is from
 	// an older boot starts over, whether it reads the results or the feed.
 	bootsKept = 1000

@@ -38,7 +38,7 @@ func (w *jobWriter) reschedule(r row, from jobs.Waiting, at time.Time) (jobs.Out
 		return jobs.Outcome{Job: r.job, Err: jobs.Errorf(jobs.CodeConflict, "job %s is no longer %s", r.job.ID, from)}, nil
 	}
 	delay := at.Sub(w.opt.Now())
-	if refusal := checkReschedule(&r.job, &t.Task, delay); refusal != nil {
+	if refusal := CheckReschedule(&r.job, &t.Task, delay); refusal != nil {
 		return jobs.Outcome{Job: r.job, Err: refusal}, nil
 	}
 	if !t.IsDelayed() {
@@ -63,8 +63,8 @@ func (w *jobWriter) reschedule(r row, from jobs.Waiting, at time.Time) (jobs.Out
 	return jobs.Outcome{Job: r.job, LSeq: r.lseq}, err
 }
 
-// checkReschedule returns why a job cannot start after delay, or nil.
-func checkReschedule(j *jobs.Job, t *jobs.Task, delay time.Duration) error {
+// CheckReschedule returns why a job cannot start after delay, or nil.
+func CheckReschedule(j *jobs.Job, t *jobs.Task, delay time.Duration) error {
 	var state string
 	switch {
 	case j.Rank == jobs.Failed:

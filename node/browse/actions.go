@@ -71,7 +71,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		if err != nil {
 			return api.Action{}, err
 		}
-		t, err := inSlot(ctx, b, isScan(f), func() (jobs.Totals, error) { return b.rowTotals(ctx, *f) })
+		t, err := inSlot(ctx, b, f.Cost(), func() (jobs.Totals, error) { return b.rowTotals(ctx, *f) })
 		if err != nil {
 			return api.Action{}, err
 		}
@@ -90,7 +90,11 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	}
 	if req.DryRun {
 		readsJobs := a.Do == api.DoPurge || a.Do == api.DoRetry
-		n, err := inSlot(ctx, b, q.Filter != nil && readsJobs, func() (int64, error) { return b.countChanges(ctx, a, ids, q) })
+		cost := jobs.CostLookup
+		if q.Filter != nil && readsJobs {
+			cost = jobs.CostScan
+		}
+		n, err := inSlot(ctx, b, cost, func() (int64, error) { return b.countChanges(ctx, a, ids, q) })
 		if err != nil {
 			return api.Action{}, err
 		}
@@ -229,13 +233,10 @@ func (b *Browser) applyByID(ctx context.Context, a *action, ids []jobs.ID) (err 
 	return nil
 }
 
-// isScan reports whether an action's filter may have to read every job. Any other action must not wait for slow lists.
-func isScan(f *jobs.Filter) bool { return f.ByError() || f.Search != "" || !f.Since.IsZero() }
-
 // eachPage calls visit with the first limit jobs that match q, page by page. It omits purged jobs.
 func (b *Browser) eachPage(ctx context.Context, q jobs.ListQuery, limit int64, visit func([]jobs.View) error) error {
 	for left, more := int(limit), true; more && left > 0; {
-		page, err := inSlot(ctx, b, isScan(q.Filter), func() (jobs.List, error) { return b.Queue.Jobs(ctx, q) })
+		page, err := inSlot(ctx, b, q.Filter.Cost(), func() (jobs.List, error) { return b.Queue.Jobs(ctx, q) })
 		if err != nil {
 			return err
 		}

@@ -73,13 +73,13 @@ func (b *Browser) Queries() map[string]peersync.QueryHandler {
 }
 
 // Admit waits for a slot in which to list or count jobs. See web.Browser.
-func (b *Browser) Admit(ctx context.Context, isScan bool) (release func(), _ error) {
-	return b.Store.Browser.Admit(ctx, isScan)
+func (b *Browser) Admit(ctx context.Context, cost jobs.ReadCost) (release func(), _ error) {
+	return b.Store.Browser.Admit(ctx, cost)
 }
 
 // inSlot calls read while it holds a slot of Admit.
-func inSlot[T any](ctx context.Context, b *Browser, isScan bool, read func() (T, error)) (none T, _ error) {
-	release, err := b.Admit(ctx, isScan)
+func inSlot[T any](ctx context.Context, b *Browser, cost jobs.ReadCost, read func() (T, error)) (none T, _ error) {
+	release, err := b.Admit(ctx, cost)
 	if err != nil {
 		return none, err
 	}

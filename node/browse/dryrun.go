@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 	"workmanager/node/queue"
 	"workmanager/web/api"
 )
@@ -45,7 +46,7 @@ func errEnded(j *jobs.Job) error {
 // the state that q selects.
 func (b *Browser) countChanges(ctx context.Context, a *action, ids []jobs.ID, q jobs.ListQuery) (int64, error) {
 	if q.Filter == nil {
-		return b.countChangesByID(ctx, a.Do, ids)
+		return b.countChangesByID(ctx, a, ids)
 	}
 	areOpen := q.State == jobs.StateOpen || q.State == jobs.StateQueued || q.State == jobs.StateLeased
 	switch a.Do {
@@ -97,19 +98,17 @@ func (b *Browser) countRetries(ctx context.Context, q jobs.ListQuery, total, lim
 	return min(changeable+max(total-examined, 0), total), nil
 }
 
-func (b *Browser) countChangesByID(ctx context.Context, do string, ids []jobs.ID) (int64, error) {
-	var views []jobs.View
-	for _, id := range ids {
-		v, err := b.Queue.Job(ctx, id, 0)
-		if jobs.CodeOf(err) == jobs.CodeNotFound {
-			continue
-		}
-		if err != nil {
-			return 0, err
-		}
-		views = append(views, v)
+func (b *Browser) countChangesByID(ctx context.Context, a *action, ids []jobs.ID) (int64, error) {
+	views, err := b.existingJobs(ctx, ids)
+	if err != nil {
+		return 0, err
 	}
-	return b.countChangeable(ctx, do, views)
+	if a.Do == api.DoReschedule {
+		views = slices.DeleteFunc(views, func(v jobs.View) bool {
+			return v.Task == nil || store.CheckReschedule(&v.Job, v.Task, time.Until(a.runAt)) != nil
+		})
+	}
+	return b.countChangeable(ctx, a.Do, views)
 }
 
 func (b *Browser) countChangeable(ctx context.Context, do string, views []jobs.View) (n int64, err error) {

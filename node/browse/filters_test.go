@@ -638,13 +638,34 @@ func TestAct_rescheduleMovesRetriesByAtMostADay(t *testing.T) {
 	}
 	for _, req := range []api.ActionRequest{
 		{Do: api.DoCancel, Filter: &api.JobFilter{}, Delay: "1h"},
-		{Do: api.DoReschedule, IDs: []string{m.all[0].ID.String()}},
+		{Do: api.DoReschedule, Filter: &api.JobFilter{}},
 		{Do: api.DoReschedule, Filter: &api.JobFilter{State: "retrying"}, Delay: "soon"},
 		{Do: api.DoReschedule, Filter: &api.JobFilter{State: "retrying"}, Delay: "1h", RunAt: "2026-01-01T00:00:00Z"},
 	} {
 		if _, isValid := m.post(req); isValid {
 			t.Errorf("%+v was accepted", req)
 		}
+	}
+}
+
+func TestAct_rescheduleByIDMovesOnlyThoseJobs(t *testing.T) {
+	m := newFilterModel(t, rand.New(rand.NewPCG(72, 0)))
+	m.now = time.Now().Add(-time.Minute)
+	m.seed()
+	list := func(state string) []api.Job {
+		var l api.JobList
+		m.request(http.MethodGet, "/v1/jobs?state="+state, nil, &l)
+		return l.Jobs
+	}
+	before := list("scheduled")
+	req := api.ActionRequest{Do: api.DoReschedule, IDs: []string{before[0].ID, list("retrying")[0].ID, list("failed")[0].ID}, DryRun: true}
+	dry, _ := m.post(req)
+	req.DryRun = false
+	if a, _ := m.post(req); a.Changed != 2 || a.Skipped != 1 || *dry.WouldChange != 2 {
+		t.Errorf("%+v, after a dry run with %d changes", a, *dry.WouldChange)
+	}
+	if left := len(list("scheduled")); left != len(before)-1 {
+		t.Errorf("%d of %d jobs are still scheduled", left, len(before))
 	}
 }
 

@@ -34,6 +34,9 @@ func TestJobsWithIDSuffix_listsOnlyTheCallersJobsNewestFirst(t *testing.T) {
 		"bob":      {f.bob, []jobs.ID{idOf(3)}},
 		"operator": {t.Context(), []jobs.ID{idOf(3), idOf(1), idOf(2)}},
 	} {
+		if newest := jobstest.Must(f.NewestJobWithIDSuffix(c.caller, suffix)); len(newest) != 1 || newest[0].ID != c.want[0] {
+			t.Errorf("%s: the newest is %v, want %v", name, newest, c.want[0])
+		}
 		var got []jobs.ID
 		for _, v := range jobstest.Must(f.JobsWithIDSuffix(c.caller, suffix)) {
 			got = append(got, v.ID)
@@ -51,6 +54,7 @@ func TestListJobs_idSuffixStandsAloneAndLeavesSearchUnchanged(t *testing.T) {
 	const refused = -1
 	for query, want := range map[string]int{
 		"id_suffix=abcdef01": 1, "id_suffix=ABCDEF01": 1, "id_suffix=abcdef02": 0, "q=abcdef01": 0,
+		"id_suffix=abcdef01&first=true": 1, "id_suffix=abcdef02&first=true": 0, "id_suffix=abcdef01&first=x": refused, "first=true": refused,
 		"id_suffix=": refused, "id_suffix=cdef01": refused, "id_suffix=abcdef0g": refused,
 		"id_suffix=abcdef01&kind=other": refused, "id_suffix=abcdef01&after=x": refused,
 	} {

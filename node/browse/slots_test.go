@@ -14,10 +14,10 @@ import (
 )
 
 // holdSlots queues many requests that never end, until release is called.
-func (f *fixture) holdSlots(ctx context.Context, isScan bool) (release func()) {
+func (f *fixture) holdSlots(ctx context.Context, cost jobs.ReadCost) (release func()) {
 	ctx, release = context.WithCancel(ctx)
 	for range 20 {
-		go inSlot(ctx, f.Browser, isScan, func() (struct{}, error) { return <-ctx.Done(), nil })
+		go inSlot(ctx, f.Browser, cost, func() (struct{}, error) { return <-ctx.Done(), nil })
 	}
 	synctest.Wait()
 	return release
@@ -50,13 +50,16 @@ func (m *filterModel) serve(ctx context.Context, request string) <-chan bool {
 
 func TestSlots_requestWaitsOnlyForItsOwnClass(t *testing.T) {
 	const lost = "error=the+job+may+be+killing+its+worker"
-	requests := map[bool][]string{
-		true: {
-			"/v1/jobs?sort=cpu", "/v1/jobs?error=x", "/v1/jobs?error_key=x", "/v1/jobs?id_suffix=abcdef01", "/v1/jobs?sort=cpu&" + lost,
+	requests := map[jobs.ReadCost][]string{
+		jobs.CostSort: {"/v1/jobs?sort=cpu", "/v1/jobs?sort=cpu&" + lost, "sort=cpu"},
+		jobs.CostScan: {
+			"/v1/jobs?error=x", "/v1/jobs?error_key=x", "/v1/jobs?id_suffix=abcdef01", "/v1/jobs?id_suffix=abcdef01&first=true",
 			"/v1/kinds?kind=gzip&error=x", "/v1/runs", "/v1/failures", "/v1/timeline?run=logs", "/v1/kinds/gzip/activity",
-			`{"do":"purge","filter":{"error":"x"},"dry_run":true}`, `{"do":"retry","filter":{"error":"x"}}`, "sort=cpu",
+			`{"do":"purge","filter":{"error":"x"},"dry_run":true}`, `{"do":"retry","filter":{"error":"x"}}`,
 		},
-		false: {
+		jobs.CostLookup: {
+			"/v1/jobs?since=2020-01-01T00:00:00Z", `{"do":"cancel","filter":{"q":"task"},"dry_run":true}`,
+			`{"do":"cancel","filter":{"kind":"none","since":"2020-01-01T00:00:00Z"}}`,
 			"/v1/jobs", "/v1/jobs?q=task+", "/v1/jobs?kind=celery-revoked&name=task", "/v1/kinds?kind=gzip",
 			"/v1/failures?" + lost, "/v1/jobs?state=failed&" + lost, "kind=gzip",
 			"/v1/kinds", `{"do":"cancel","filter":{"kind":"gzip"},"dry_run":true}`,
@@ -65,10 +68,15 @@ func TestSlots_requestWaitsOnlyForItsOwnClass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFilterModel(t, nil)
 		m.submit(50, 0)
-		for isScan, class := range requests {
-			releaseOthers := m.holdSlots(t.Context(), !isScan)
+		for cost, class := range requests {
+			others, releaseOthers := context.WithCancel(t.Context())
+			for other := range requests {
+				if other != cost {
+					m.holdSlots(others, other)
+				}
+			}
 			for _, request := range class {
-				release := m.holdSlots(t.Context(), isScan)
+				release := m.holdSlots(t.Context(), cost)
 				ctx, leave := context.WithCancel(t.Context())
 				abandoned, awaited := m.serve(ctx, request), m.serve(t.Context(), request)
 				if len(awaited) > 0 {
@@ -90,9 +98,9 @@ func TestSlots_requestWaitsOnlyForItsOwnClass(t *testing.T) {
 func TestSlots_clientLeavesOneForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		for _, isScan := range []bool{false, true} {
-			release := f.holdSlots(f.alice, isScan)
-			jobstest.Must(f.Admit(f.bob, isScan))()
+		for _, cost := range []jobs.ReadCost{jobs.CostLookup, jobs.CostScan} {
+			release := f.holdSlots(f.alice, cost)
+			jobstest.Must(f.Admit(f.bob, cost))()
 			release()
 		}
 	})
@@ -101,7 +109,7 @@ func TestSlots_clientLeavesOneForOthers(t *testing.T) {
 func TestSlots_pageOfBulkActionWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		release := f.holdSlots(t.Context(), true)
+		release := f.holdSlots(t.Context(), jobs.CostScan)
 		q := jobs.ListQuery{Limit: 1, Filter: &jobs.Filter{Error: "x"}}
 		done := make(chan error, 1)
 		go func() { done <- f.eachPage(t.Context(), q, 1, func([]jobs.View) error { return nil }) }()
@@ -111,5 +119,15 @@ func TestSlots_pageOfBulkActionWaits(t *testing.T) {
 		}
 		release()
 		jobstest.Must(0, <-done)
+	})
+}
+
+func TestSlots_clientDoesNotWaitForItsOwnSorts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		jobstest.Must(f.Admit(f.alice, jobs.CostSort))()
+		defer f.holdSlots(f.alice, jobs.CostSort)()
+		jobstest.Must(f.Admit(f.alice, jobs.CostScan))()
+		jobstest.Must(f.Admit(f.alice, jobs.CostLookup))()
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -18,7 +19,8 @@ import (
 // lookupNode is a fake node that lists fixed jobs, and reports every other request as not found.
 type lookupNode struct {
 	byName, bySuffix []string
-	timesOut         bool
+	timesOut         bool // if it has to read all IDs
+	refusesFirst     bool // as 0.9.0 does
 	scans            atomic.Int32
 	used             atomic.Value // the path of the last request for one job
 }
@@ -37,8 +39,15 @@ func (n *lookupNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		refuse(http.StatusNotFound, jobs.CodeNotFound)
 		return
+	case r.URL.Query().Has("first") && n.refusesFirst:
+		refuse(http.StatusUnprocessableEntity, jobs.CodeInvalid)
+		return
+	case r.URL.Query().Has("first") && len(n.bySuffix) > 0:
+		ids = n.bySuffix[:1]
 	case r.URL.Query().Has("id_suffix"):
-		n.scans.Add(1)
+		if !r.URL.Query().Has("first") {
+			n.scans.Add(1)
+		}
 		if n.timesOut {
 			refuse(http.StatusServiceUnavailable, jobs.CodeUnavailable)
 			return
@@ -72,6 +81,10 @@ func TestShortID_everyCommandUsesTheOnlyMatchOrNoJob(t *testing.T) {
 		}
 	})
 	for line, namedJob := range named {
+		newest := match
+		if slices.Contains([]string{"cancel", "retry", "reschedule"}, strings.Fields(line)[1]) {
+			newest = ""
+		}
 		for name, tc := range map[string]struct {
 			arg  string
 			node *lookupNode
@@ -82,7 +95,9 @@ func TestShortID_everyCommandUsesTheOnlyMatchOrNoJob(t *testing.T) {
 			"capitals":  {"...60C4E801", &lookupNode{bySuffix: []string{match}}, match},
 			"name":      {short, &lookupNode{byName: []string{other}, bySuffix: []string{match}}, namedJob},
 			"unknown":   {short, &lookupNode{}, ""},
-			"ambiguous": {short, &lookupNode{bySuffix: []string{match, twin}}, ""},
+			"ambiguous": {short, &lookupNode{bySuffix: []string{match, twin}}, newest},
+			"large":     {short, &lookupNode{bySuffix: []string{match}, timesOut: true}, newest},
+			"0.9.0":     {short, &lookupNode{bySuffix: []string{match}, refusesFirst: true}, match},
 			"old node":  {short, &lookupNode{bySuffix: []string{other}}, ""},
 			"timeout":   {short, &lookupNode{timesOut: true}, ""},
 		} {
@@ -95,6 +110,8 @@ func TestShortID_everyCommandUsesTheOnlyMatchOrNoJob(t *testing.T) {
 				t.Errorf("%s, %s: requested %q, want job %s: %s", line, name, used, tc.want, stderr)
 			case tc.want == "" && (used != "" || code != term.ExitUsage):
 				t.Errorf("%s, %s: requested %q with exit code %d, want only a usage error: %s", line, name, used, code, stderr)
+			case name == "large" && tc.want == "" && !strings.Contains(stderr, match):
+				t.Errorf("%s, %s: the whole ID is missing: %s", line, name, stderr)
 			case tc.node.scans.Load() > 1:
 				t.Errorf("%s, %s: the node read all IDs %d times", line, name, tc.node.scans.Load())
 			}
@@ -106,5 +123,21 @@ func TestShortID_findsJobAtRealNode(t *testing.T) {
 	n := startLiveNode(t)
 	var job api.Job
 	n.send(t, "POST", "/v1/jobs", `{"kind":"k"}`, &job)
+	n.expect(t, job.ID, "job", "get", job.ID[len(job.ID)-8:])
 	n.expect(t, job.ID, "job", "cancel", job.ID[len(job.ID)-8:])
+}
+
+func TestShortID_unreachableNodeIsNotAUsageError(t *testing.T) {
+	for _, param := range []string{"name", "id_suffix"} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Query().Has(param) {
+				panic(http.ErrAbortHandler)
+			}
+			new(lookupNode).ServeHTTP(w, r)
+		}))
+		if code, _, stderr := liveNode(server.URL).run(t, "job", "get", "60c4e801"); code != 5 {
+			t.Errorf("no answer to the search by %s: exit code %d, want 5: %s", param, code, stderr)
+		}
+		server.Close()
+	}
 }

@@ -13,7 +13,7 @@ func (d *Dispatcher) Reschedule(ctx context.Context, id jobs.ID, at time.Time, a
 }
 
 // RescheduleWaiting moves the start of many jobs in one commit. The parameter from is the reason why the jobs are
-// expected to be waiting; a job that no longer waits for that reason is refused.
+// expected to be waiting, or "" for any; a job that no longer waits for that reason is refused.
 func (d *Dispatcher) RescheduleWaiting(ctx context.Context, ids []jobs.ID, from jobs.Waiting, at time.Time) ([]jobs.Outcome, error) {
 	return d.reschedule(ctx, ids, from, at, jobs.AckDefault)
 }

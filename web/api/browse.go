@@ -173,7 +173,7 @@ const (
 	DoRetry      = "retry"
 	DoCancel     = "cancel"
 	DoPurge      = "purge"
-	DoReschedule = "reschedule" // needs a filter whose state is retrying, snoozed or scheduled
+	DoReschedule = "reschedule" // needs IDs, or a filter whose state is retrying, snoozed or scheduled
 )
 
 // ActionRequest is the body of POST /v1/jobs/actions. Set either IDs or Filter.

@@ -40,7 +40,8 @@ async function findIDs(text) {
   if (idPattern.test(text)) return [text];
   const suffix = /^(?:…|\.{3})?([0-9a-f]{8})$/.exec(text)?.[1];
   if (!suffix) return [];
-  const { jobs } = await call("GET", "v1/jobs?id_suffix=" + suffix);
+  const path = "v1/jobs?id_suffix=" + suffix;
+  const { jobs } = await call("GET", path + "&first=true").catch(() => call("GET", path)); // 0.9.0 refuses first
   return jobs.map((j) => j.id).filter((id) => id.endsWith(suffix)); // an older node ignores the parameter
 }
 
@@ -50,11 +51,10 @@ function Search() {
     const q = e.target.search.value.trim();
     e.target.reset();
     let notice;
-    const [id, ...older] = await findIDs(q.toLowerCase()).catch((error) => {
+    const [id] = await findIDs(q.toLowerCase()).catch((error) => {
       notice = error.message;
       return [];
     });
-    if (older.length) notice = "Older jobs have the same short ID: " + older.join(", ");
     location.hash = id ? "#/job/" + id : jobsURL({ q });
     if (!notice) return;
     route(); // first, because a new page clears the notice

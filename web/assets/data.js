@@ -11,20 +11,25 @@ export function useData(path, interval = 2) {
   const [result, setResult] = useState({});
   useEffect(() => {
     if (!path || !interval && result.path === path) return;
-    let timer, latest = 0, last;
-    const poll = async () => {
+    let timer, latest, last;
+    const cancel = () => {
       clearTimeout(timer);
+      latest?.abort();
+      latest = null;
+    };
+    const poll = async () => {
+      cancel();
       if (document.hidden) return;
-      const seq = ++latest, began = performance.now();
-      const now = await call("GET", path).then((data) => ({ data }), (e) => ({ error: e.message }));
-      if (seq !== latest) return;
+      const own = latest = new AbortController(), began = performance.now();
+      const now = await call("GET", path, undefined, own).then((data) => ({ data }), (e) => ({ error: e.message }));
+      if (own !== latest) return;
       if (last !== (last = JSON.stringify(now))) setResult((old) => ({ path, data: old.path === path ? old.data : null, ...now }));
       if (interval) timer = setTimeout(poll, Math.max(interval * 1000, 3 * (performance.now() - began)));
     };
     const stop = new AbortController();
     for (const name of ["refresh", "visibilitychange"]) document.addEventListener(name, poll, { signal: stop.signal });
     poll();
-    return () => { latest++; clearTimeout(timer); stop.abort(); };
+    return () => { cancel(); stop.abort(); };
   }, [path, interval]);
   return result.path === path ? [result.data, result.error] : [];
 }

@@ -165,9 +165,10 @@ document.addEventListener("visibilitychange", () => {
 // ---- calls --------------------------------------------------------------
 
 /** Calls the API and returns its JSON. */
-export async function call(method, path, body) {
+export async function call(method, path, body, stop = new AbortController()) {
+  setTimeout(() => stop.abort(), 30_000);
   const headers = body && { "Content-Type": "application/json" };
-  return (await request(path, { method, headers, body: JSON.stringify(body), signal: AbortSignal.timeout(30_000) })).json();
+  return (await request(path, { method, headers, body: JSON.stringify(body), signal: stop.signal })).json();
 }
 
 /** Like fetch, but throws the node's error message unless the status is 2xx. */

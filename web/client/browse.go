@@ -55,8 +55,23 @@ func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, er
 // FindByShortID returns up to 20 jobs whose IDs end in the given 8 hexadecimal digits, which the dashboard shows.
 // If the node ignores the digits, FindByShortID fails with ErrOldNode.
 func (c *Client) FindByShortID(ctx context.Context, digits string) (jobs.List, error) {
+	return c.findByShortID(ctx, digits, url.Values{})
+}
+
+// FindNewestByShortID is like FindByShortID, but stops at the newest match, and so finds a recent job in a store of any
+// size. A node of 0.9.0 still returns every match.
+func (c *Client) FindNewestByShortID(ctx context.Context, digits string) (jobs.List, error) {
+	l, err := c.findByShortID(ctx, digits, url.Values{"first": {"true"}})
+	if jobs.CodeOf(err) == jobs.CodeInvalid {
+		return c.FindByShortID(ctx, digits)
+	}
+	return l, err
+}
+
+func (c *Client) findByShortID(ctx context.Context, digits string, query url.Values) (jobs.List, error) {
 	digits = strings.ToLower(digits)
-	out, err := fetchJSON[api.JobList](ctx, c, request{method: http.MethodGet, path: "/v1/jobs", query: url.Values{"id_suffix": {digits}}, isScan: true})
+	query.Set("id_suffix", digits)
+	out, err := fetchJSON[api.JobList](ctx, c, request{method: http.MethodGet, path: "/v1/jobs", query: query, isScan: true})
 	if err != nil {
 		return jobs.List{}, err
 	}

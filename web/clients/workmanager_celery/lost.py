@@ -22,7 +22,7 @@ from . import clients, private
 
 log = logging.getLogger("workmanager.celery")
 
-_HINT = "the job may be killing its worker"  # lossHint in jobs/attempts.go
+_HINT = "the job may be killing its worker"  # LossHint in jobs/attempts.go
 _INTERVAL = 30.0  # seconds between looks, on average
 _RELIST_INTERVAL = 600.0  # seconds; the last list may have come from a node that was behind
 _MAX_AGE = timedelta(days=7)  # for which a node keeps a failed job's input by default

@@ -48,7 +48,7 @@ func TestReadIDs(t *testing.T) {
 		var ids []jobs.ID
 		app := new(cli.App)
 		ui := &term.Terminal{Stdin: strings.NewReader(tc.stdin)}
-		app.Action = func(c *cli.Context) (err error) { ids, err = readJobs(c, ui, nil, idsOnly); return err }
+		app.Action = func(c *cli.Context) (err error) { ids, err = readJobs(c, ui, nil, readByID); return err }
 		err := app.Run(append([]string{"get"}, tc.args...))
 		var got []string
 		for _, id := range ids {

@@ -71,7 +71,7 @@ func JobCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 func jobGet(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	cl, done := clientOrPrivate(c, private)
 	defer done()
-	ids, err := readJobs(c, ui, cl, idsOrNames)
+	ids, err := readJobs(c, ui, cl, readByIDOrName)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func jobCancel(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	return applyAction(c, ui, private, api.ActionRequest{Do: action}, func(c *cli.Context) error {
 		cl, done := clientOrPrivate(c, private)
 		defer done()
-		ids, err := readJobs(c, ui, cl, idsOnly)
+		ids, err := readJobs(c, ui, cl, changeByID)
 		if err != nil {
 			return err
 		}
@@ -140,7 +140,7 @@ func jobReceipt(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	}
 	cl, done := clientOrPrivate(c, private)
 	defer done()
-	id, err := resolveJob(c, ui, cl, c.Args().First(), idsOnly)
+	id, err := resolveJob(c, ui, cl, c.Args().First(), readByID)
 	if err != nil {
 		return err
 	}
@@ -251,7 +251,7 @@ func reasonSuffix(s string) string {
 func jobWait(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	cl, done := clientOrPrivate(c, private)
 	defer done()
-	ids, err := readJobs(c, ui, cl, idsOnly)
+	ids, err := readJobs(c, ui, cl, readByID)
 	if err != nil {
 		return err
 	}

@@ -22,17 +22,22 @@ var idPattern = lazyregexp.New(`^[[:xdigit:]]{8}-[[:xdigit:]]{4}-[[:alnum:]-]*$`
 // shortIDPattern matches a short ID: the last 8 digits of an ID, with or without the ellipsis that the dashboard shows.
 var shortIDPattern = lazyregexp.New(`^(?:…|\.{3})?([[:xdigit:]]{8})$`)
 
-// nameRule determines whether a command accepts the names of jobs.
-type nameRule bool
+// argRule determines how a command resolves its arguments to jobs.
+type argRule struct {
+	acceptsNames bool
+	isReadOnly   bool // a short ID stands for its newest match, and need not be unique
+}
 
-const (
-	idsOnly    nameRule = false
-	idsOrNames nameRule = true
+var (
+	readByID         = argRule{isReadOnly: true}
+	readByIDOrName   = argRule{isReadOnly: true, acceptsNames: true}
+	changeByID       = argRule{}
+	changeByIDOrName = argRule{acceptsNames: true}
 )
 
 // needsLookup reports whether only a node can resolve arg.
-func (r nameRule) needsLookup(arg string) bool {
-	if r == idsOnly {
+func (r argRule) needsLookup(arg string) bool {
+	if !r.acceptsNames {
 		return shortIDPattern.MatchString(arg)
 	}
 	return isJobName(arg) // also true of a short ID
@@ -45,17 +50,17 @@ func isJobName(arg string) bool {
 	return arg != "-" && slices.ContainsFunc(term.SplitList(arg), func(word string) bool { return !idPattern.MatchString(word) })
 }
 
-// jobArg resolves the command's only argument, an ID or a name, to a job ID.
+// jobArg resolves a read-only command's only argument, an ID or a name, to a job ID.
 func jobArg(c *cli.Context, ui *term.Terminal, cl *client.Client) (jobs.ID, error) {
 	if c.NArg() != 1 {
 		return jobs.ID{}, term.Usagef("job %s needs one ID or name, got %d arguments", c.Command.Name, c.NArg())
 	}
-	return resolveJob(c, ui, cl, c.Args().First(), idsOrNames)
+	return resolveJob(c, ui, cl, c.Args().First(), readByIDOrName)
 }
 
 // resolveJob returns the job that an ID, a name or a short ID stands for. A job's name is never read as a short ID,
-// even under idsOnly, so that an argument cannot mean different jobs to different commands.
-func resolveJob(c *cli.Context, ui *term.Terminal, cl *client.Client, arg string, rule nameRule) (jobs.ID, error) {
+// even if names are refused, so that an argument cannot mean different jobs to different commands.
+func resolveJob(c *cli.Context, ui *term.Terminal, cl *client.Client, arg string, rule argRule) (jobs.ID, error) {
 	if !rule.needsLookup(arg) {
 		id, err := jobs.ParseID(arg)
 		if err != nil {
@@ -67,10 +72,10 @@ func resolveJob(c *cli.Context, ui *term.Terminal, cl *client.Client, arg string
 	short := shortIDPattern.FindStringSubmatch(arg)
 	switch {
 	case short != nil && errors.Is(err, errUnknownName):
-		return findJobByShortID(c, cl, short[1])
+		return findJobByShortID(c, cl, short[1], rule)
 	case err != nil:
 		return jobs.ID{}, err
-	case rule == idsOnly:
+	case !rule.acceptsNames:
 		return jobs.ID{}, term.Usagef("%q is the name of job %s; give the whole ID", arg, id)
 	case count > 1:
 		ui.Say("%s have this name; using the newest", jobs.Plural(count, "job"))
@@ -78,14 +83,26 @@ func resolveJob(c *cli.Context, ui *term.Terminal, cl *client.Client, arg string
 	return id, nil
 }
 
-// findJobByShortID returns the only job whose ID ends in digits. A failure is a usage error, as for a mistyped ID.
-func findJobByShortID(c *cli.Context, cl *client.Client, digits string) (jobs.ID, error) {
-	l, err := cl.FindByShortID(c.Context, digits)
+// findJobByShortID returns the job whose ID ends in digits. If the whole ID is needed instead, that is a usage error.
+func findJobByShortID(c *cli.Context, cl *client.Client, digits string, rule argRule) (jobs.ID, error) {
+	find := cl.FindByShortID
+	if rule.isReadOnly {
+		find = cl.FindNewestByShortID
+	}
+	l, err := find(c.Context, digits)
+	timedOut := jobs.CodeOf(err) == jobs.CodeUnavailable
+	if timedOut && !rule.isReadOnly {
+		if newest, err := cl.FindNewestByShortID(c.Context, digits); err == nil && len(newest.Jobs) > 0 {
+			return jobs.ID{}, term.Usagef("cannot check in time that the short ID %s is unique, so no job was changed; give the whole ID of the newest match: %s", digits, newest.Jobs[0].ID)
+		}
+	}
 	switch {
 	case c.Context.Err() != nil:
 		return jobs.ID{}, c.Context.Err()
-	case err != nil:
+	case timedOut || errors.Is(err, client.ErrOldNode):
 		return jobs.ID{}, term.Usagef("cannot look up the short ID %s: %v", digits, err)
+	case err != nil:
+		return jobs.ID{}, fmt.Errorf("cannot look up the short ID %s: %w", digits, err)
 	case len(l.Jobs) == 0:
 		return jobs.ID{}, term.Usagef("no job ID ends in %s, and %w%s", digits, errUnknownName, reasonSuffix(l.Apart))
 	case len(l.Jobs) == 1:
@@ -108,7 +125,7 @@ func findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, int
 	case errors.Is(err, client.ErrOldNode):
 		return jobs.ID{}, 0, term.Usagef("%w; the node runs an earlier release that cannot find jobs by name", parseErr)
 	case err != nil && c.Context.Err() == nil && shortIDPattern.MatchString(name):
-		return jobs.ID{}, 0, term.Usagef("cannot look up the short ID %s: %v", name, err)
+		return jobs.ID{}, 0, fmt.Errorf("cannot look up the short ID %s: %w", name, err)
 	case err != nil && c.Context.Err() == nil && strings.Trim(strings.ToLower(name), "0123456789abcdef-") == "":
 		return jobs.ID{}, 0, term.Usagef("%w; lookup by name failed: %v", parseErr, err)
 	case err != nil:
@@ -125,7 +142,7 @@ func findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, int
 
 // readJobs resolves the arguments to job IDs; "-" reads whole IDs from stdin. White space and commas
 // separate IDs. Invalid IDs are reported before any job is changed.
-func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client, rule nameRule) ([]jobs.ID, error) {
+func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client, rule argRule) ([]jobs.ID, error) {
 	var ids []jobs.ID
 	var invalid []error
 	for _, arg := range c.Args().Slice() {

@@ -49,7 +49,7 @@ func jobReschedule(c *cli.Context, ui *term.Terminal, private PrivateNode) error
 func rescheduleByID(c *cli.Context, ui *term.Terminal, private PrivateNode, runAt time.Time) error {
 	cl, done := clientOrPrivate(c, private)
 	defer done()
-	ids, err := readJobs(c, ui, cl, idsOrNames)
+	ids, err := readJobs(c, ui, cl, changeByIDOrName)
 	if err != nil {
 		return err
 	}

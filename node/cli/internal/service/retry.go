@@ -42,7 +42,7 @@ func retryCommand(ui *term.Terminal, private PrivateNode, formats []cli.Flag) *c
 func retryByID(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	cl, done := clientOrPrivate(c, private)
 	defer done()
-	ids, err := readJobs(c, ui, cl, idsOrNames)
+	ids, err := readJobs(c, ui, cl, changeByIDOrName)
 	if err != nil {
 		return err
 	}

@@ -199,7 +199,7 @@ func isID(s string) bool {
 func fetchClaim(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *claim) error {
 	node := term.SelectedClient(c, private)
 	defer node.Close()
-	id, err := resolveJob(c, ui, node, cl.id, idsOnly)
+	id, err := resolveJob(c, ui, node, cl.id, readByID)
 	if err != nil {
 		return err
 	}
