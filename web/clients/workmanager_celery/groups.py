@@ -44,6 +44,25 @@ class _Batcher:
 
     def flush(self) -> None:
         """Return once all added jobs are stored. After a failure, every call raises it and sends nothing."""
+        self._send()
+        if self._failure:
+            raise self._failure
+
+    def close(self) -> None:
+        """Flush, and drop the caller's frames, which may_defer and a failure's traceback hold.
+
+        The thread must not be the one to free them: a freed AsyncResult unsubscribes every other with its ID.
+        """
+        self.closed.set()
+        self.may_defer = lambda _: False
+        with self._sending:
+            try:
+                self.flush()
+            finally:
+                self._pending.clear()
+                self._failure = None
+
+    def _send(self) -> None:
         with self._sending:
             if self._client and self._pending and not self._failure:
                 try:
@@ -52,8 +71,6 @@ class _Batcher:
                     self._failure = error.__cause__ or error  # its own counts cover only this batch
                 except BaseException as error:
                     self._failure = error
-            if self._failure:
-                raise self._failure
 
     def _take_pending(self) -> Iterator[dict[str, object]]:
         while self._pending:
@@ -61,9 +78,8 @@ class _Batcher:
             yield {"kind": job.kind, "data": job.data, **job.options}
 
     def _run(self) -> None:
-        with contextlib.suppress(BaseException):  # the caller's next flush raises it
-            while not self.closed.wait(_INTERVAL):
-                self.flush()
+        while not self.closed.wait(_INTERVAL):
+            self._send()
 
 
 _batcher: ContextVar[_Batcher | None] = ContextVar("batcher", default=None)
@@ -86,9 +102,8 @@ def gather(may_defer: Callable[[str], bool]) -> Iterator[None]:
         yield
     finally:
         _batcher.reset(token)
-        batcher.closed.set()
         with clients.translate_errors():
-            batcher.flush()
+            batcher.close()
 
 
 def submit(task_id: str, job: workmanager.Submission) -> None:

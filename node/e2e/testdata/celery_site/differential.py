@@ -28,6 +28,7 @@ from fractions import Fraction
 from typing import Any, NamedTuple
 
 import differential_groups
+import differential_nested
 from celery import Signature, Task, chain, chord, group, signals
 from celery.exceptions import Ignore, Reject
 from celery.worker.control import control_command
@@ -718,6 +719,7 @@ def main() -> None:
     run_prefork()
     if "--all-pools" in sys.argv:
         observations.update(differential_groups.run())
+        observations.update(differential_nested.run())
         run_solo()
         run_pool("threads")
         run_pool("gevent")

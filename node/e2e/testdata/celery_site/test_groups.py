@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+import gc
 import os
 import subprocess
 import sys
 import threading
 import unittest
 import uuid
+import weakref
 from collections.abc import Iterator
 from typing import Any
 from unittest import mock
@@ -161,6 +164,21 @@ class Groups(unittest.TestCase):
         self.submit_many.assert_called_once()
         self.task(0).delay()
         self.check_stored(1, singly=1)
+
+    def test_thread_keeps_no_object_of_the_caller(self) -> None:
+        def send(countdown: int) -> weakref.ref[Signature]:
+            canvas = group(self.task(0), self.task(1).set(countdown=countdown))
+            with contextlib.suppress(OperationalError):
+                canvas.delay()
+            return weakref.ref(canvas)
+
+        for name, countdown in {"stored": 0, "refused": 367 * 86400}.items():
+            # The mock keeps the thread, like a scheduler that gives it no turn.
+            with self.subTest(name), mock.patch.object(threading.Thread, "start", autospec=True) as start:
+                reference = send(countdown)
+                gc.collect()
+                start.assert_called_once()
+                self.assertIsNone(reference())
 
     def test_refusal_of_the_last_task_is_raised(self) -> None:
         with self.assertRaisesRegex(OperationalError, "^workmanager.*366 days"):
