@@ -17,6 +17,6 @@ func TestCelery_jobStateIsTaskOutcome(t *testing.T) {
 func TestCelery_revokesAndPings(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0", "--max-open-jobs", "1000")
 	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_control")
 }

@@ -25,7 +25,11 @@ _clients: dict[tuple[int, int], workmanager.Client] = {}
 
 def current() -> workmanager.Client:
     """Return the client for the caller. The environment configures it."""
-    retry_for = _RETRY_FOR if current_app.current_worker_task is None else _RETRY_FOR_IN_TASK
+    return retrying_for(_RETRY_FOR if current_app.current_worker_task is None else _RETRY_FOR_IN_TASK)
+
+
+def retrying_for(retry_for: int) -> workmanager.Client:
+    """Return the client that retries a request for so many seconds."""
     key = os.getpid(), retry_for
     return _clients.get(key) or _clients.setdefault(key, workmanager.Client(retry_for=retry_for))
 

@@ -6,7 +6,7 @@ import json
 import math
 import threading
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from queue import SimpleQueue
 from typing import Any, Protocol
@@ -23,7 +23,7 @@ GONE_STATUSES = (404, 409, 410)  # of a request for a job or an input that the n
 # The client's __version__ cannot replace this check: old copies lack it, and copies from a checkout share ours.
 _NAMES = """_Failed _append_cause _claim_handler_socket _decode_json _encode_result
     _RESPONSE_TIMEOUT _Renewals _Request _ThreadRunner _Worker._admit _Worker._room _Worker.reconfigure _WorkerConfig
-    Client._new_worker Client._request Client._try_nodes Client.submit_many
+    Client._matching_jobs Client._new_worker Client._request Client._try_nodes Client.submit_many
     Attempt._is_logged Attempt._is_quiet Attempt._log_template Attempt._start"""
 
 
@@ -177,6 +177,11 @@ def request(
 
 def read_input(client: workmanager.Client, job_id: str) -> bytes:
     return client._request("GET", f"/v1/jobs/{job_id}/input")
+
+
+def list_jobs(client: workmanager.Client, **query: object) -> Iterator[workmanager.Job]:
+    """Like Client.jobs, but limit is the size of a page."""
+    return client._matching_jobs(query)
 
 
 def list_kinds(client: workmanager.Client, **query: object) -> list[dict[str, Any]]:

@@ -8,14 +8,15 @@ import subprocess
 import sys
 import time
 import unittest
+from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
 import support
 import workmanager
-from celery import Task, chord, signals, uuid
+from celery import Task, chord, group, signals, uuid
 from kombu.exceptions import OperationalError
-from workmanager_celery import control, messages, private
+from workmanager_celery import clients, control, messages, private
 
 app = support.make_app("test_control", task_default_queue="control")
 client = workmanager.Client(os.environ["WORKMANAGER_NODE"])
@@ -54,6 +55,37 @@ def nothing(*_: Any) -> None:
 @app.task(bind=True)
 def block(self: Task) -> None:
     support.wait_for(lambda: "unblock" in events(self.request.id), 300)
+
+
+def revoke(task_ids: list[str], **options: Any) -> list[Any]:
+    """Revoke tasks, and return the requests, except the polls, whose number depends on the machine."""
+    send = workmanager.Client._try_nodes
+    with mock.patch.object(workmanager.Client, "_try_nodes", autospec=True, side_effect=send) as spy:
+        app.control.revoke(task_ids, **options)
+    return [call.args[1] for call in spy.call_args_list if not call.args[1].path.startswith("/v1/actions/")]
+
+
+def send_unread(count: int, **options: Any) -> tuple[str, list[str]]:
+    """Send tasks to a new queue. Return its kind and their IDs."""
+    queue = uuid()
+    result = group(nothing.si() for _ in range(count)).apply_async(queue=queue, **options)
+    return messages.kind_of(queue), [task.id for task in result.results]
+
+
+@contextlib.contextmanager
+def full_queue(room: int) -> Iterator[None]:
+    """Fill the queue up to the node's --max-open-jobs, except for some room."""
+    try:
+        clients.retrying_for(0).submit_many([{"kind": "filler"}] * 2000)
+    except workmanager.SubmitFailed as error:
+        for index in range(room):
+            client.cancel(error.stored[index])
+    else:
+        raise AssertionError("the queue has no limit")
+    try:
+        yield
+    finally:
+        client.cancel(kind="filler")
 
 
 class ControlTest(unittest.TestCase):
@@ -99,14 +131,55 @@ class ControlTest(unittest.TestCase):
 
     def test_revoke_of_a_list_tells_the_workers_after_a_few_requests(self) -> None:
         task_ids = [f"listed-{n}" for n in range(200)]
-        send = workmanager.Client._try_nodes
-        with mock.patch.object(workmanager.Client, "_try_nodes", autospec=True, side_effect=send) as spy:
-            app.control.revoke(task_ids)
-        paths = [call.args[1].path for call in spy.call_args_list]
+        paths = [request.path for request in revoke(task_ids)]
         broadcast = next(i for i, path in enumerate(paths) if path.startswith("/v1/channels/"))
         self.assertIn(broadcast, range(1, 5))
-        self.assertLess(len(paths), len(task_ids) + 10)
+        self.assertLess(len(paths), 12)
         self.assert_recorded("listed-", task_ids)
+
+    def test_revoke_of_delayed_tasks_takes_a_few_requests(self) -> None:
+        kind, task_ids = send_unread(100, countdown=3600)
+        spared = task_ids.pop()
+        with mock.patch.object(control, "_PAGE_JOBS", 60):
+            requests = revoke(task_ids)
+        self.assertEqual({app.AsyncResult(task_id).state for task_id in task_ids}, {"REVOKED"})
+        self.assertEqual([job["name"].split()[0] for job in client.jobs(kind=kind, state="scheduled")], [spared])
+        self.assertLess(len(requests), 15)
+
+    def test_revoke_of_a_few_among_many_searches(self) -> None:
+        _, task_ids = send_unread(20)
+        with mock.patch.object(control, "_PAGE_JOBS", 2):
+            requests = revoke(task_ids[:5])
+        self.assertEqual(sum(request.path == "/v1/jobs" for request in requests), 1 + 5)
+        self.assertEqual([app.AsyncResult(task_id).state for task_id in task_ids[:6]], ["REVOKED"] * 5 + ["PENDING"])
+
+    def test_revoke_changes_jobs_singly_if_actions_are_refused(self) -> None:
+        kind, task_ids = send_unread(5, countdown=3600)
+        with mock.patch.object(control, "_run_action", return_value=False):
+            revoke(task_ids)
+        self.assertEqual(list(client.jobs(kind=kind, state="scheduled")), [])
+
+    def test_terminate_of_a_list_matches_the_exact_ids(self) -> None:
+        running = self.start_blocking_task()
+        delayed = [nothing.apply_async(task_id=task_id, countdown=3600) for task_id in ("a b", "a", "a b c", "A b")]
+        revoke([running.id, "a b", *(uuid() for _ in range(5))], terminate=True, destination=["absent"])
+        self.assert_ends(running.id, "cancelled")
+        self.assertEqual([result.state for result in delayed], ["REVOKED"] + ["PENDING"] * 3)
+
+    def test_nearly_full_queue_takes_all_records_in_batches(self) -> None:
+        task_ids = [f"crowded-{n}" for n in range(200)]
+        with full_queue(room=50):
+            self.assertLess(len(revoke(task_ids)), 25)
+        self.assert_recorded("crowded-", task_ids)
+
+    def test_full_queue_still_tells_the_workers_and_terminates(self) -> None:
+        running = self.start_blocking_task()
+        delayed = nothing.apply_async(countdown=3600)
+        with full_queue(room=0), self.assertRaisesRegex(OperationalError, "cannot record 2 of 2 revocations"):
+            revoke([running.id, delayed.id], terminate=True)
+        self.assert_ends(running.id, "cancelled")
+        self.assertIn(delayed.id, app.control.inspect([WORKER], timeout=60).revoked()[WORKER])
+        self.assertIn("delayed", support.jobs_of(delayed.id)[0])  # a new worker would run it
 
     def test_record_holds_before_it_is_cancelled_and_broadcast(self) -> None:
         with control.revoking({"method": "revoke", "arguments": {"task_id": uuid()}}) as [task_id]:
