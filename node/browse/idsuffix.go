@@ -46,7 +46,7 @@ func (b *Browser) NewestJobWithIDSuffix(ctx context.Context, suffix []byte) ([]j
 	}
 }
 
-// existingJobs returns those of the jobs that the caller can see.
+// existingJobs returns the jobs with the given IDs, omitting any that are not found.
 func (b *Browser) existingJobs(ctx context.Context, ids []jobs.ID) ([]jobs.View, error) {
 	var found []jobs.View
 	for _, id := range ids {
