@@ -1,5 +1,3 @@
-//go:build linux
-
 // Package e2e drives the real binary over real sockets: packaging, signals,
 // kill -9, full and failing disks, power loss, input that is meant to break a
 // parser. Whatever can be tested in one process is tested in its own package;

@@ -1,5 +1,3 @@
-//go:build linux
-
 // Package harness builds the binary, and starts and queries its processes for the end-to-end tests. It needs Linux.
 //
 //	main.go      the build, the environment variables and the required tools

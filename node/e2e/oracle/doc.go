@@ -1,5 +1,3 @@
-//go:build linux
-
 // Package oracle compares the runner with independent references: "workmanager run" with a shell loop and a model of
 // its rules (run_test.go), and "workmanager parallel" with GNU parallel (parallel_test.go).
 //

@@ -1,5 +1,3 @@
-//go:build linux
-
 // Package setup tests scripts/setup.sh and teardown.sh. They run the real AWS CLI against a fake account, behind a
 // proxy that records each call. Hosts are directories, whose fakes of ssh, scp and systemctl start the real binary.
 //
