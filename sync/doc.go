@@ -89,7 +89,7 @@
 //
 //	pairing.go     which node may be the peer
 //	monitor.go     counters and rate-limited warnings
-//	transport.go   HTTP requests to the peer
+//	transport.go   HTTP requests to the peer; dial.go chooses the address
 //	follow.go      sends the core's requests
 //	serve.go       the routes below /peer/
 //	events.go      gossip: membership, hints and copies of rows

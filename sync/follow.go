@@ -75,8 +75,13 @@ func signal(ch chan<- struct{}) {
 func (f *follower) follow(ctx context.Context) {
 	backoff := backoffMin
 	emptyCount := 0
+	lastFallback := ""
 	for ctx.Err() == nil {
 		if addr := f.peer.peerAddr(); addr != "" {
+			if fallback := f.peer.fallbackAddr(addr); fallback != lastFallback {
+				lastFallback = fallback
+				f.net.client.CloseIdleConnections() // they are pooled by name, and lead to the previous address
+			}
 			sentAt, before, head := f.now(), f.store.Reading().Cursor, f.store.Head()
 			err := f.followOnce(ctx, addr)
 			if err == nil {
@@ -215,6 +220,9 @@ func (f *follower) get(ctx context.Context, addr string, request wire.Request, o
 	resp, err := f.net.client.Do(req)
 	if err != nil {
 		return wire.Reply{}, err
+	}
+	if resp.Header.Get("Content-Type") != mediaFrames {
+		defer f.net.switchAddr(addr) // once the connection is idle
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {

@@ -3,6 +3,7 @@ package sync
 import (
 	"context"
 	"fmt"
+	"net"
 	"sync"
 	"time"
 
@@ -130,7 +131,7 @@ func (v *peerView) storePeerAddrs(ctx context.Context) error {
 		return fmt.Errorf("record the peer's address: %w", err)
 	}
 	v.mu.Lock()
-	v.addrStored = v.api == api
+	v.addrStored = v.api == api && v.gossip == gossip
 	v.mu.Unlock()
 	return nil
 }
@@ -144,6 +145,19 @@ func (v *peerView) peerAddr() string {
 		v.setPeerAddr(m)
 	}
 	return v.api
+}
+
+// fallbackAddr returns the IP address at which gossip found the peer, with the port of addr. It returns "" unless
+// addr is the peer's advertised address and has a host name.
+func (v *peerView) fallbackAddr(addr string) string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	host, port, _ := net.SplitHostPort(addr)
+	ip, _, _ := net.SplitHostPort(v.gossip)
+	if addr != v.api || ip == "" || net.ParseIP(host) != nil {
+		return ""
+	}
+	return net.JoinHostPort(ip, port)
 }
 
 // peerName returns the name of the present or last peer, "" if there never was

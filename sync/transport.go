@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"workmanager/sync/wire"
@@ -20,21 +21,28 @@ type transport struct {
 	isTLS  bool
 	caller caller // this node
 	peer   *peerView
+	dial   func(ctx context.Context, addr, node string) (net.Conn, error)
+
+	isFallbackFirst atomic.Bool // see switchAddr
 }
 
 func newTransport(cfg Config, me wire.Identity, peer *peerView) *transport {
-	dial := &net.Dialer{Timeout: dialTimeout, KeepAlive: 5 * time.Second}
-	client := &http.Client{
+	from := caller{me.Node, me.Cluster, me.Store, me.Boot, [2]int{me.ProtoMin, me.ProtoMax}}
+	t := &transport{isTLS: cfg.Dial != nil, caller: from, peer: peer, dial: cfg.Dial}
+	if !t.isTLS {
+		dialer := &net.Dialer{Timeout: dialTimeout, KeepAlive: 5 * time.Second}
+		t.dial = func(ctx context.Context, addr, _ string) (net.Conn, error) {
+			return dialer.DialContext(ctx, "tcp", addr)
+		}
+	}
+	t.client = &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			DialContext: dial.DialContext, MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute, DisableCompression: true,
-			DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-				return cfg.Dial(ctx, addr, peer.peerName())
-			},
+			DialContext: t.dialPeer, DialTLSContext: t.dialPeer,
+			MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute, DisableCompression: true,
 		},
 	}
-	from := caller{me.Node, me.Cluster, me.Store, me.Boot, [2]int{me.ProtoMin, me.ProtoMax}}
-	return &transport{client: client, isTLS: cfg.Dial != nil, caller: from, peer: peer}
+	return t
 }
 
 // ErrNoPeer means that the peer cannot be reached now.
