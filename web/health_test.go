@@ -42,6 +42,7 @@ func TestReadyz_syncFailsUnlessTheNodeHasCaughtUp(t *testing.T) {
 		"slow or new peer":  {api.PeerStatus{Session: "catchup", Complete: true, UnderReplicated: 9000, LagSeconds: 20}, ""},
 		"peer never seen":   {api.PeerStatus{Session: "down"}, down},
 		"peer down":         {api.PeerStatus{Session: "down", Complete: true}, down},
+		"only connected":    {api.PeerStatus{Session: "connected", Complete: true}, down},
 		"peer gone":         {api.PeerStatus{Session: "connected", Complete: true, Gone: true}, down},
 		"refused":           {api.PeerStatus{Session: "down", Refused: "secret"}, "rejects this node"},
 		"copying":           {api.PeerStatus{Session: "sync"}, behind},

@@ -103,7 +103,7 @@ func (s *statusServer) readyz(_ context.Context, req readyRequest) (api.Health, 
 		word  string // its code in the response
 	}{
 		{!st.Writable, api.ReasonReadOnly},
-		{st.Peer.Session == "down" || st.Peer.Session == "connected", api.ReasonPeerDown},
+		{isPeerDown(&st.Peer), api.ReasonPeerDown},
 		{isCatchingUp(&st.Peer), api.ReasonCatchUp},
 		{st.Peer.Refused != "", api.ReasonRefused},
 	} {
@@ -113,6 +113,9 @@ func (s *statusServer) readyz(_ context.Context, req readyRequest) (api.Health, 
 	}
 	return h, nil
 }
+
+// isPeerDown reports whether replication with the peer has stopped or has yet to begin.
+func isPeerDown(p *api.PeerStatus) bool { return p.Session == "down" || p.Session == "connected" }
 
 // isCatchingUp reports whether either node has yet to copy jobs from the other.
 func isCatchingUp(p *api.PeerStatus) bool {
@@ -139,7 +142,7 @@ func syncProblem(st *api.Status) string {
 		return ""
 	case p.Refused != "":
 		return "the peer rejects this node"
-	case p.Session == "down" || p.Gone:
+	case isPeerDown(p) || p.Gone:
 		return "the peer is down, so this node may lack some of its jobs"
 	case st.State == api.NodeBehind, !p.Complete, p.Refilling, p.Stale != "", isLagging:
 		return "this node has not caught up with its peer"
