@@ -35,7 +35,7 @@ usage: scripts/setup.sh [flags]
   --max-workers N         default 8
   --spot, --no-spot       Spot instances first, or none
   --budget-per-day N      stop launching workers at N dollars a day
-  --volume-gib N          size of a new node's encrypted volume; default 16
+  --volume-gib N          size of a new node's encrypted volume; default 16, or its peer's if larger
   --kms-key ARN           the account's own key for volume encryption; nodes get permission to use it
   --instance-profile NAME existing instance profile for the nodes; setup creates no role for them
   --binaries FOLDER       prebuilt workmanager-linux-amd64 and -arm64, and workmanager for this
@@ -128,6 +128,7 @@ settle_flags() {
 	[ -n "$max_workers" ] || max_workers=$(saved max_workers)
 	[ -n "$spot" ] || spot=$(saved spot)
 	[ -n "$budget" ] || budget=$(saved budget)
+	asked_volume=$volume
 	[ -n "$volume" ] || volume=$(saved volume)
 	[ -n "$kms_key" ] || kms_key=$(saved kms_key)
 	[ -n "$given_profile" ] || given_profile=$(saved profile)
@@ -178,7 +179,6 @@ settle_flags() {
 	max_input_bytes=''
 	if [ -n "$max_input" ]; then
 		max_input_bytes=$(parse_size "$max_input") || usage_error "--max-input-bytes must be a size above 0, such as 500MiB or 1.5GB: $max_input given"
-		[ "$max_input_bytes" -lt $((volume * 1073741824)) ] || usage_error "--max-input-bytes $max_input does not fit a node's volume of $volume GiB: raise --volume-gib"
 	fi
 	for t in $node_type $types; do
 		case $t in

@@ -87,7 +87,7 @@ look_at_running() {
 	[ -n "$cluster" ] && [ -z "$new" ] || return 0
 	look_at_nodes || failed 'cannot list the nodes'
 	call ec2 describe-volumes --filters "$(ours)" Name=tag:workmanager:role,Values=node \
-		--query "Volumes[].[Tags[?Key=='workmanager:node']|[0].Value,Size]" >"$tmp/volumes" || failed 'cannot list the volumes of the nodes'
+		--query "Volumes[?State=='in-use'].[Tags[?Key=='workmanager:node']|[0].Value,Size]" >"$tmp/volumes" || failed 'cannot list the volumes of the nodes'
 	for node in a b; do
 		[ "$(arch_of "$(type_of "$node")")" = "$node_arch" ] ||
 			usage_error "--node-type $node_type is for $node_arch, and node $node is a $(type_of "$node"), for $(arch_of "$(type_of "$node")"): a pair has one architecture; choose another type, or create a new deployment with another --state"
@@ -96,9 +96,26 @@ look_at_running() {
 	done
 }
 
-# type_of NODE and size_of NODE print the values of the existing node, or else of the flags.
+# settle_new_volume sets $new_volume to the GiB of a new node. It must hold its peer's jobs, so only
+# this run's --volume-gib makes it smaller. $volume, which is saved, stays as requested: otherwise
+# growing one volume would make the plan offer to replace the other node.
+settle_new_volume() {
+	new_volume=$volume
+	for node in a b; do
+		if [ -z "$asked_volume" ] && [ "$(size_of "$node")" -gt "$new_volume" ]; then
+			new_volume=$(size_of "$node")
+		fi
+	done
+	[ -z "$max_input" ] || [ "$max_input_bytes" -lt $((new_volume * 1073741824)) ] ||
+		usage_error "--max-input-bytes $max_input does not fit a node's volume of $new_volume GiB: raise --volume-gib"
+}
+
+# type_of NODE and size_of NODE print the values of the existing node, or else of a new one.
 type_of() { node_field "$1" type | grep . || say "$node_type"; }
-size_of() { awk -v n="$1" '$1 == n { print $2; exit }' "$tmp/volumes" | grep . || say "$volume"; }
+size_of() {
+	# A volume is still listed while its instance shuts down.
+	awk -v n="$1" -v id="$(node_field "$1" id)" 'id != "" && $1 == n { print $2; exit }' "$tmp/volumes" | grep . || say "$new_volume"
+}
 
 # profile_on NODE prints the name of an existing node's instance profile.
 profile_on() { node_field "$1" profile | sed -n 's|.*/||p'; }
@@ -167,7 +184,7 @@ run_instance() {
 		$network --key-name "wm-$cluster" \
 		--iam-instance-profile "Name=$profile" --instance-initiated-shutdown-behavior stop \
 		--metadata-options HttpEndpoint=enabled,HttpTokens=required,HttpPutResponseHopLimit=1 \
-		--block-device-mappings "DeviceName=$node_root,Ebs={Encrypted=true,VolumeType=gp3,VolumeSize=$volume,DeleteOnTermination=true}" \
+		--block-device-mappings "DeviceName=$node_root,Ebs={Encrypted=true,VolumeType=gp3,VolumeSize=$new_volume,DeleteOnTermination=true}" \
 		--tag-specifications "ResourceType=instance,Tags=$instance_tags" "ResourceType=volume,Tags=$volume_tags" \
 		--query 'Instances[0].[InstanceId,State.Name]'
 }

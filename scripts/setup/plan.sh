@@ -47,12 +47,12 @@ surplus() {
 	}'
 }
 
-# not_changed lists the existing nodes that differ from --node-type, --volume-gib or
-# --instance-profile, and explains how to replace them.
+# not_changed lists the existing nodes that differ from --node-type or --instance-profile, or are
+# smaller than --volume-gib, and explains how to replace them.
 not_changed() {
 	for node in a b; do
 		other_profile=$(words_not_in "${given_profile:-wm-$cluster-node}" "$(profile_on "$node")")
-		[ "$(type_of "$node") $(size_of "$node")$other_profile" != "$node_type $volume" ] || continue
+		[ "$(type_of "$node")$other_profile" != "$node_type" ] || [ "$(size_of "$node")" -lt "$volume" ] || continue
 		say "              node $node is unchanged, $(type_of "$node") with $(size_of "$node") GiB${other_profile:+ and instance profile ${other_profile% }}. To replace it: aws ec2 terminate-instances" \
 			"--region $region --instance-ids $(node_field "$node" id); then run setup again, and wait until 'workmanager doctor' passes before replacing the other node"
 	done
@@ -84,12 +84,19 @@ show_resources() {
 	{
 		say "$(missing_resources)" | sed 's/, $//; /^$/d'
 		case $absent in
-		ab) say "2 nodes $node_type in ${zones% *} and ${zones#* }, encrypted volumes of $volume GiB" ;;
+		ab) say "2 nodes $node_type in ${zones% *} and ${zones#* }, encrypted volumes of $new_volume GiB" ;;
 		'') say 'no node' ;;
-		*) say "node $absent, $node_type, with an encrypted volume of $volume GiB" ;;
+		*) say "node $absent, $node_type, with an encrypted volume of $new_volume GiB" ;;
 		esac
 		[ -z "$given_profile" ] || say "using instance profile $given_profile"
 	} | sed '1s/^/Will create   /; 1!s/^/              /'
+}
+
+# warn_if_smaller NODE PEER warns if NODE will be created with a smaller volume than PEER has.
+warn_if_smaller() {
+	[ -z "$(node_field "$1" id)" ] && [ "$new_volume" -lt "$(size_of "$2")" ] || return 0
+	say "WARNING       node $1 gets $new_volume GiB, but node $2 has $(size_of "$2") GiB. If the jobs do not fit, node $1 cannot copy them all,"
+	say "              and with min-retention both nodes delete history early. Omit --volume-gib to match node $2"
 }
 
 show_plan() {
@@ -120,6 +127,8 @@ show_plan() {
 	[ -z "$smoke_worker" ] || say "Tests         that one worker boots, computes and terminates: about 5 minutes and $(smoke_cost); --no-smoke-worker skips it"
 	show_rules
 	[ -z "$key_pair" ] || is_own_key_pair || say "Removes       key pair $key_pair, and creates another: its private key is not in $state"
+	warn_if_smaller a b
+	warn_if_smaller b a
 	[ "$(replaced_nodes)" != ab ] || say "WARNING       both nodes are replaced by empty ones, so their jobs are lost. $restore_hint"
 }
 

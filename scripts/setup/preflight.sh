@@ -16,6 +16,7 @@ preflight() {
 	tr '\t' '\n' <"$tmp/list" >"$tmp/others"
 	[ -z "$lost" ] || grep -qx "$cluster" "$tmp/others" || exit_not_found
 	look_at_running
+	settle_new_volume
 	check_ssh_key
 	list_offers
 	check_quota
