@@ -1,11 +1,14 @@
 package node
 
 import (
+	"errors"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -138,12 +141,22 @@ func TestNode_warns_of_its_address(t *testing.T) {
 		{"127.0.0.2:0", "a.example.com:5000", false},
 		{"127.0.0.1:0", "b.example.com:5000", true},
 	} {
-		log := &strings.Builder{}
-		openNode(t, Parts{Log: slog.New(slog.NewTextHandler(log, nil))}, func(c *Config) {
-			c.Listen, c.Advertise, c.Keys.Dir = row.listen, row.advertise, filepath.Join(dir, "a")
+		t.Run(row.listen+","+row.advertise, func(t *testing.T) {
+			l, err := net.Listen("tcp", row.listen)
+			if errors.Is(err, syscall.EADDRNOTAVAIL) { // macOS lacks 127.0.0.2
+				t.Skipf("unsupported: %v", err)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = l.Close()
+			log := &strings.Builder{}
+			openNode(t, Parts{Log: slog.New(slog.NewTextHandler(log, nil))}, func(c *Config) {
+				c.Listen, c.Advertise, c.Keys.Dir = row.listen, row.advertise, filepath.Join(dir, "a")
+			})
+			if got := strings.Contains(log.String(), "workmanager init --renew --node a="); got != row.warns {
+				t.Errorf("%+v: the log says %q", row, log)
+			}
 		})
-		if got := strings.Contains(log.String(), "workmanager init --renew --node a="); got != row.warns {
-			t.Errorf("%+v: the log says %q", row, log)
-		}
 	}
 }

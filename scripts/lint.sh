@@ -59,7 +59,7 @@ for off in cpu.avx512f=off cpu.avx512f=off,cpu.bmi2=off cpu.avx512f=off,cpu.avx2
 done
 
 # setup.sh deploys on Linux on arm64 by default. go vet sees each file of that platform, on this machine or for macOS.
-say 'the types of the whole program on arm64, for Linux and macOS'
+say 'the types of all packages and their tests on arm64, for Linux and macOS'
 go run ./scripts/typecheck linux arm64
 go run ./scripts/typecheck darwin arm64
 
@@ -85,8 +85,7 @@ if [ "$long" = yes ]; then
 
 	say 'macOS build and vet'
 	GOOS=darwin GOARCH=arm64 go build -gcflags=all="$unoptimised" -o /dev/null .
-	# shellcheck disable=SC2046 # split into packages
-	GOOS=darwin GOARCH=arm64 go vet -gcflags=all="$unoptimised" $(packages | grep -v /e2e) # the end-to-end tests need Linux
+	GOOS=darwin GOARCH=arm64 go vet -gcflags=all="$unoptimised" ./...
 
 	say 'a worker without assembly'
 	go test -vet=off -tags purego ./jobs/worker
@@ -111,7 +110,7 @@ fi
 
 say shellcheck
 if command -v shellcheck >/dev/null 2>&1; then
-	shellcheck -x scripts/check scripts/apicheck scripts/package scripts/container/build scripts/packaging/*.sh scripts/*.sh scripts/setup/*.sh scripts/deploy/*.sh .ci/run .ci/install node/e2e/testdata/guest/*
+	shellcheck -x scripts/check scripts/apicheck scripts/package scripts/container/build scripts/packaging/*.sh scripts/*.sh scripts/setup/*.sh scripts/deploy/*.sh .ci/run .ci/install .ci/github-env node/e2e/testdata/guest/*
 	for stand in node/e2e/testdata/deploy/*; do
 		case $(head -n 1 "$stand") in '#!/bin/sh') shellcheck "$stand" ;; esac
 	done

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,6 +64,9 @@ func dial(t *testing.T, from, to string) net.Conn {
 	t.Helper()
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: 10 * time.Second}
 	c, err := d.DialContext(t.Context(), "tcp", to)
+	if from != "127.0.0.1" && errors.Is(err, syscall.EADDRNOTAVAIL) { // as on macOS
+		t.Skipf("unsupported: %v", err)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

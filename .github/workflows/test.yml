@@ -40,10 +40,10 @@ jobs:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
       - name: Install the tools
-        run: .ci/install >>"$GITHUB_ENV"
+        run: .ci/install | .ci/github-env
       - name: Install the soak's tools
         if: github.event_name == 'schedule'
-        run: WORKMANAGER_TOOLS=.ci/soak-tools .ci/install >>"$GITHUB_ENV"
+        run: WORKMANAGER_TOOLS=.ci/soak-tools .ci/install | .ci/github-env
       - name: go test ./...
         run: go test -json -timeout 40m ./... | go run ./scripts/testlog -slow 5m
       - if: github.event_name != 'schedule' && github.ref_type != 'tag'

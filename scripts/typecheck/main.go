@@ -1,8 +1,8 @@
-// Typecheck checks the types of a program for another platform, which finds a system call or field that the platform
-// lacks. Unlike go vet, it does not compile the imports, which takes minutes for the EC2 SDK. Outside the main
-// module it checks only declarations.
+// Typecheck checks the types of a module's packages and tests for another platform, which finds a system call or field
+// that the platform lacks. Unlike go vet, it does not compile the imports, which takes minutes for the EC2 SDK.
+// Outside the main module it checks only declarations.
 //
-// Usage, in the program's directory:
+// Usage, in the module's directory:
 //
 //	typecheck GOOS GOARCH
 package main
@@ -20,6 +20,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 )
 
 func main() {
@@ -34,7 +35,7 @@ func main() {
 }
 
 func run(goos, goarch string) error {
-	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", ".")
+	list := exec.Command("go", "list", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./...")
 	list.Env = append(os.Environ(), "GOOS="+goos, "GOARCH="+goarch, "CGO_ENABLED=0")
 	list.Stderr = os.Stderr
 	out, err := list.Output()
@@ -47,6 +48,9 @@ func run(goos, goarch string) error {
 		p := listedPackage{checked: checked}
 		if err := in.Decode(&p); err != nil {
 			return fmt.Errorf("go list: %w", err)
+		}
+		if strings.HasSuffix(p.ImportPath, ".test") { // a test's generated main package
+			continue
 		}
 		checked[p.ImportPath], err = p.check(fset, goarch)
 		if err != nil {

@@ -24,3 +24,21 @@ func TestRun_findsASystemCallThatThePlatformLacks(t *testing.T) {
 		t.Errorf("arm64: got %v, want undefined: syscall.Dup2", err)
 	}
 }
+
+func TestRun_checksTheTestsOfEveryPackage(t *testing.T) {
+	for _, name := range []string{"lib", "lib_test"} {
+		t.Chdir(t.TempDir())
+		err := os.CopyFS(".", fstest.MapFS{
+			"go.mod":          {Data: []byte("module m\n\ngo 1.26\n")},
+			"main.go":         {Data: []byte(`package main; func main() {}`)},
+			"lib/lib.go":      {Data: []byte(`package lib`)},
+			"lib/lib_test.go": {Data: []byte(`package ` + name + `; import "syscall"; func f() { syscall.Gettid() }`)},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := run("darwin", "arm64"); err == nil || !strings.Contains(err.Error(), "undefined: syscall.Gettid") {
+			t.Errorf("package %s: got %v, want undefined: syscall.Gettid", name, err)
+		}
+	}
+}
