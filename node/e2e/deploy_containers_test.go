@@ -31,7 +31,8 @@ func TestDeploy_containers(t *testing.T) {
 	im := buildImage(t)
 	t.Run("image", func(t *testing.T) { testImage(t, im) })
 	t.Run("compose", func(t *testing.T) { testCompose(t, im) })
-	t.Run("kubernetes", func(t *testing.T) { testKubernetes(t, im) })
+	t.Run("kubernetes rollout", func(t *testing.T) { testKubernetesRollout(t, im) })
+	t.Run("kubernetes disks", func(t *testing.T) { testKubernetesDisks(t, im) })
 }
 
 func testImage(t *testing.T, im *containerImage) {

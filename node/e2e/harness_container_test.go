@@ -75,6 +75,7 @@ type containerSpec struct {
 	user      syscall.Credential
 	mounts    []bindMount
 	grace     time.Duration // from SIGTERM to SIGKILL
+	stdin     io.Reader
 }
 
 // parseUser parses UID:GID.
@@ -121,6 +122,7 @@ func (c *container) exec(t *testing.T, name string, argv []string) *harness.Proc
 	t.Helper()
 	return harness.LaunchBy(t, func(cmd *exec.Cmd) error {
 		cmd.Dir = "/"
+		cmd.Stdin = c.spec.stdin
 		cmd.Env = slices.Concat(c.image.config.Env, c.spec.env, []string{"AWS_EC2_METADATA_DISABLED=true"})
 		cmd.SysProcAttr.Chroot = c.root
 		cmd.SysProcAttr.Credential = &c.spec.user
@@ -128,7 +130,7 @@ func (c *container) exec(t *testing.T, name string, argv []string) *harness.Proc
 	}, name, argv...)
 }
 
-// checkBackup streams a backup out of the container with the command of install.md.
+// checkBackup streams a backup out of the container into the shell's queue.backup, with the command of install.md.
 func (c *container) checkBackup(t *testing.T, shell *userShell) {
 	t.Helper()
 	manualBlock(t, "workmanager backup --out - >queue.backup")
@@ -137,7 +139,7 @@ func (c *container) checkBackup(t *testing.T, shell *userShell) {
 	if p.Code != 0 {
 		t.Fatalf("the backup in %s: exit code %d: %s", c.Name, p.Code, p.Log.String())
 	}
-	file := filepath.Join(t.TempDir(), "queue.backup")
+	file := filepath.Join(shell.dir, "queue.backup")
 	harness.WriteText(t, file, p.Out.String())
 	shell.output(`workmanager backup verify "$1"`, file)
 }
@@ -239,11 +241,11 @@ func (s *userShell) await(command string) {
 	s.output("until " + command + "; do sleep 0.2; done")
 }
 
-// useHosts makes a file the /etc/hosts of the user's machine.
-func (s *userShell) useHosts(file string) {
+// useResolver makes a file the /etc/resolv.conf of the user's machine.
+func (s *userShell) useResolver(file string) {
 	s.t.Helper()
 	var err error
-	s.host.Do(func() { err = syscall.Mount(file, "/etc/hosts", "", syscall.MS_BIND, "") })
+	s.host.Do(func() { err = syscall.Mount(file, "/etc/resolv.conf", "", syscall.MS_BIND, "") })
 	if err != nil {
 		s.t.Fatal(err)
 	}
