@@ -75,6 +75,10 @@ func testKubernetesRollout(t *testing.T, im *containerImage) {
 	for _, check := range checks {
 		check()
 	}
+
+	// A split that ends with the cache may harm no job, so the pair must also rejoin if DNS never catches up.
+	k.dns.degrade(time.Hour, 600*time.Millisecond)
+	k.run("kubectl delete pod workmanager-0\n" + awaitSync)
 }
 
 // testKubernetesDisks replaces, enlarges and restores both disks by the manual's commands.
