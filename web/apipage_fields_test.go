@@ -80,9 +80,9 @@ func schemaType(s *openapi3.SchemaRef) string {
 	switch v := s.Value; {
 	case s.Ref != "" && len(v.Properties) > 0:
 		return fmt.Sprintf("[%s](#%s-object)", path.Base(s.Ref), strings.ToLower(path.Base(s.Ref)))
-	case len(v.AnyOf) > 0:
+	case len(v.AnyOf) > 0, len(v.OneOf) > 0 && v.Type == nil:
 		var types []string
-		for _, alternative := range v.AnyOf {
+		for _, alternative := range slices.Concat(v.AnyOf, v.OneOf) {
 			types = append(types, schemaType(alternative))
 		}
 		return strings.Join(types, " or ")

@@ -53,6 +53,9 @@ info:
     operator sets the limits. They do not apply on loopback without keys. Every caller also has a fixed
     share of the memory for bodies and responses; a request waits up to 5 seconds for it, and then gets 429.
 
+    **Media types.** A request body that is listed as `application/octet-stream` may have any media
+    type, including `application/json`.
+
     **Unknown parameters.** The routes below `/v1/kinds/{kind}/` and `GET /v1/ended` return 422 for an
     unknown query parameter, or for one that is given with two values. The other API routes ignore an
     unknown parameter and name it in the response header `Workmanager-Warning`.
@@ -102,51 +105,33 @@ paths:
         With `kind`, the body is the input of a program job; see `POST /v1/work/{kind}`. The input may
         be empty, and the form part may also be named `file`.
       parameters:
-        - $ref: '#/components/parameters/Iterations'
-        - $ref: '#/components/parameters/Kind'
+        - $ref: '#/components/parameters/IterationsParam'
+        - $ref: '#/components/parameters/KindParam'
         - $ref: '#/components/parameters/Name'
-        - $ref: '#/components/parameters/Run'
+        - $ref: '#/components/parameters/RunParam'
         - $ref: '#/components/parameters/Label'
         - $ref: '#/components/parameters/OutputName'
-        - $ref: '#/components/parameters/Arg'
+        - $ref: '#/components/parameters/ArgParam'
         - $ref: '#/components/parameters/Retries'
         - $ref: '#/components/parameters/Cores'
         - $ref: '#/components/parameters/Memory'
-        - $ref: '#/components/parameters/Timeout'
-        - $ref: '#/components/parameters/Arch'
+        - $ref: '#/components/parameters/TimeoutParam'
+        - $ref: '#/components/parameters/ArchParam'
         - $ref: '#/components/parameters/Priority'
-        - $ref: '#/components/parameters/Checkpoints'
+        - $ref: '#/components/parameters/CheckpointsParam'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
       requestBody:
         required: true
         description: The data, at most 64 MiB unless the operator raised the limit.
         content:
-          multipart/form-data:
-            schema:
-              type: object
-              required: [data]
-              properties:
-                data: {description: A file or a text field., contentMediaType: application/octet-stream}
-          application/json:
-            schema: {$ref: '#/components/schemas/JSONData'}
-            example: {data: aGVsbG8=}
-          application/x-www-form-urlencoded:
-            schema:
-              type: object
-              required: [data]
-              properties:
-                data: {type: string, minLength: 1, description: Percent-encoded bytes.}
-            example: {data: hello}
           application/octet-stream:
-            schema: {description: The raw bytes., contentMediaType: application/octet-stream}
-          '*/*':
-            schema: {description: The raw bytes., contentMediaType: application/octet-stream}
+            schema: {description: The raw bytes., type: string, format: binary}
       responses:
         '200':
           description: The job is durable.
           headers:
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
           content:
@@ -202,7 +187,7 @@ paths:
             Maximum number of results. Zero or less returns an empty list. A value above the limit
             (100000 by default) is reduced to the limit, which is returned in the header
             Workmanager-Top-Limit.
-          schema: {type: integer}
+          schema: {type: integer, format: int64}
           example: 10
         - name: consume
           in: query
@@ -242,7 +227,7 @@ paths:
         The other keys are the same as in `GET /v1/status`. The cost does not depend on the number of
         jobs.
       responses:
-        '200': {$ref: '#/components/responses/Status'}
+        '200': {$ref: '#/components/responses/StatusReply'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/Limited'}
@@ -267,17 +252,17 @@ paths:
           in: query
           description: Required for a hash job unless given in the body, which takes precedence.
           schema: {$ref: '#/components/schemas/Iterations'}
-        - $ref: '#/components/parameters/Kind'
+        - $ref: '#/components/parameters/KindParam'
         - $ref: '#/components/parameters/Name'
-        - $ref: '#/components/parameters/Run'
+        - $ref: '#/components/parameters/RunParam'
         - $ref: '#/components/parameters/Label'
         - $ref: '#/components/parameters/OutputName'
-        - $ref: '#/components/parameters/Arg'
+        - $ref: '#/components/parameters/ArgParam'
         - $ref: '#/components/parameters/Retries'
         - $ref: '#/components/parameters/Cores'
         - $ref: '#/components/parameters/Memory'
-        - $ref: '#/components/parameters/Timeout'
-        - $ref: '#/components/parameters/Arch'
+        - $ref: '#/components/parameters/TimeoutParam'
+        - $ref: '#/components/parameters/ArchParam'
         - &submitLease
           name: lease
           in: query
@@ -286,10 +271,9 @@ paths:
             `Workmanager-Lease` unless the job already exists and has finished or is leased to another
             worker.
           schema: {type: string, minLength: 1}
-          example: 1m
-        - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
+        - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}}
         - $ref: '#/components/parameters/Priority'
-        - $ref: '#/components/parameters/Checkpoints'
+        - $ref: '#/components/parameters/CheckpointsParam'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
       requestBody:
@@ -298,8 +282,6 @@ paths:
           application/json:
             schema: {$ref: '#/components/schemas/SubmitJob'}
             example: {data: aGVsbG8=, iterations: 5, key: order-1}
-          '*/*':
-            schema: {description: 'The data, in any format accepted by `PUT /enqueue`.', contentMediaType: application/octet-stream}
       responses: &submitResponses
         '200':
           description: A job with this key already exists.
@@ -308,7 +290,7 @@ paths:
             Workmanager-Headers-Stored: {$ref: '#/components/headers/HeadersStored'}
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
             Location: {$ref: '#/components/headers/Location'}
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
             Workmanager-Lease:
               description: The lease ticket, which authorizes reports on the job.
@@ -383,7 +365,7 @@ paths:
         - name: limit
           in: query
           description: Maximum number of jobs per page.
-          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+          schema: {type: integer, format: int64, minimum: 1, maximum: 1000, default: 100}
         - name: after
           in: query
           description: The `cursor` of the previous page.
@@ -436,7 +418,6 @@ paths:
             With `jobs=true`, `return=minimal` (RFC 7240) shortens the line of a new program job that has no
             group, delay or lease: its `job` is a `PartialJob`. Nodes before 0.6.0 ignore the header.
           schema: {type: string}
-          example: return=minimal
         - &leaseNow
           name: lease
           in: query
@@ -444,16 +425,13 @@ paths:
             Lease the program jobs to the caller immediately, for this duration. Each response line has
             a `lease` unless the job already exists and has finished or is leased to another worker.
           schema: {type: string, minLength: 1}
-          example: 1m
-        - &leaseAs {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
+        - &leaseAs {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}}
       requestBody:
         required: true
         content:
           application/x-ndjson:
             schema: {$ref: '#/components/schemas/SubmitJob'}
             example: {data: aGVsbG8=, iterations: 5, key: order-1}
-          '*/*':
-            schema: {$ref: '#/components/schemas/SubmitJob'}
       responses:
         '200':
           description: One line per request line. The schema describes a single line.
@@ -553,7 +531,7 @@ paths:
         '200':
           description: The updated job.
           headers:
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
           content:
             application/json:
@@ -590,7 +568,7 @@ paths:
         '200':
           description: The updated job.
           headers:
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
           content:
             application/json:
@@ -649,7 +627,7 @@ paths:
         '200':
           description: The updated job.
           headers:
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
           content:
             application/json:
@@ -935,36 +913,41 @@ paths:
           schema: {type: string, maxLength: 32, default: 50s}
           example: 50s
         - $ref: '#/components/parameters/Name'
-        - $ref: '#/components/parameters/Run'
+        - $ref: '#/components/parameters/RunParam'
         - $ref: '#/components/parameters/Label'
         - $ref: '#/components/parameters/OutputName'
-        - $ref: '#/components/parameters/Arg'
+        - $ref: '#/components/parameters/ArgParam'
         - $ref: '#/components/parameters/Priority'
         - $ref: '#/components/parameters/Retries'
         - $ref: '#/components/parameters/Cores'
         - $ref: '#/components/parameters/Memory'
-        - $ref: '#/components/parameters/Timeout'
-        - $ref: '#/components/parameters/Arch'
+        - $ref: '#/components/parameters/TimeoutParam'
+        - $ref: '#/components/parameters/ArchParam'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
       requestBody: &input
         description: The input, at most 64 MiB unless the operator changed the limit.
-        content:
-          '*/*':
-            schema: {description: The raw bytes., contentMediaType: application/octet-stream}
+        content: &bytesOrJSON
+          application/octet-stream:
+            schema: {description: The raw bytes., type: string, format: binary}
+          # Given application/json, hey-api and NSwag would encode bytes as JSON too.
+          text/json:
+            schema: {description: Any JSON value.}
       responses: &runResponses
         '200':
           description: The output of the job.
           headers:
             Workmanager-Headers-Stored: {$ref: '#/components/headers/HeadersStored'}
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
-            Workmanager-Job: {$ref: '#/components/headers/Job'}
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Job: {$ref: '#/components/headers/JobHeader'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
             ETag: {$ref: '#/components/headers/ETag'}
           content: &bytes
+            application/octet-stream:
+              schema: {description: The bytes., type: string, format: binary}
             '*/*':
-              schema: {description: The bytes., contentMediaType: application/octet-stream}
+              schema: {description: The bytes., type: string, format: binary}
         '400': {$ref: '#/components/responses/Malformed'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -975,7 +958,7 @@ paths:
             expired (`not_completed`).
           headers: &waited
             Workmanager-Headers-Stored: {$ref: '#/components/headers/HeadersStored'}
-            Workmanager-Job: {$ref: '#/components/headers/Job'}
+            Workmanager-Job: {$ref: '#/components/headers/JobHeader'}
             Workmanager-Durability: {$ref: '#/components/headers/DurabilityAsked'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
@@ -1006,7 +989,7 @@ paths:
             request with the same Idempotency-Key to wait for it.
           headers:
             Retry-After: {$ref: '#/components/headers/RetryAfter'}
-            Workmanager-Job: {$ref: '#/components/headers/Job'}
+            Workmanager-Job: {$ref: '#/components/headers/JobHeader'}
             Workmanager-Durability: {$ref: '#/components/headers/DurabilityAsked'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
@@ -1015,8 +998,8 @@ paths:
           description: The wait expired. The job continues, and `Location` is its URL. Code `not_yet`.
           headers:
             Location: {$ref: '#/components/headers/Location'}
-            Workmanager-Job: {$ref: '#/components/headers/Job'}
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Job: {$ref: '#/components/headers/JobHeader'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
           content: *problem
@@ -1037,16 +1020,16 @@ paths:
         `delay`, `run_at` and `max_backoff` return 503 while a node is older than 0.4.0, and `group` while one is older than 0.5.0.
       parameters:
         - $ref: '#/components/parameters/Name'
-        - $ref: '#/components/parameters/Run'
+        - $ref: '#/components/parameters/RunParam'
         - $ref: '#/components/parameters/Label'
         - $ref: '#/components/parameters/OutputName'
-        - $ref: '#/components/parameters/Arg'
+        - $ref: '#/components/parameters/ArgParam'
         - $ref: '#/components/parameters/Priority'
         - $ref: '#/components/parameters/Retries'
         - $ref: '#/components/parameters/Cores'
         - $ref: '#/components/parameters/Memory'
-        - $ref: '#/components/parameters/Timeout'
-        - $ref: '#/components/parameters/Arch'
+        - $ref: '#/components/parameters/TimeoutParam'
+        - $ref: '#/components/parameters/ArchParam'
         - $ref: '#/components/parameters/Delay'
         - $ref: '#/components/parameters/RunAt'
         - $ref: '#/components/parameters/MaxBackoff'
@@ -1057,7 +1040,7 @@ paths:
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
         - *submitLease
-        - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
+        - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}}
       requestBody: *input
       responses: *submitResponses
   /v1/kinds/{kind}/run:
@@ -1073,16 +1056,16 @@ paths:
       parameters:
         - *runWait
         - $ref: '#/components/parameters/Name'
-        - $ref: '#/components/parameters/Run'
+        - $ref: '#/components/parameters/RunParam'
         - $ref: '#/components/parameters/Label'
         - $ref: '#/components/parameters/OutputName'
-        - $ref: '#/components/parameters/Arg'
+        - $ref: '#/components/parameters/ArgParam'
         - $ref: '#/components/parameters/Priority'
         - $ref: '#/components/parameters/Retries'
         - $ref: '#/components/parameters/Cores'
         - $ref: '#/components/parameters/Memory'
-        - $ref: '#/components/parameters/Timeout'
-        - $ref: '#/components/parameters/Arch'
+        - $ref: '#/components/parameters/TimeoutParam'
+        - $ref: '#/components/parameters/ArchParam'
         - $ref: '#/components/parameters/Delay'
         - $ref: '#/components/parameters/RunAt'
         - $ref: '#/components/parameters/MaxBackoff'
@@ -1105,14 +1088,14 @@ paths:
         by the bytes of the input.
       parameters:
         - *submitLease
-        - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}, example: w1}
+        - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}}
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
       requestBody:
         required: true
         content:
-          '*/*':
-            schema: {description: 'A line of JSON, and then the input.', contentMediaType: application/octet-stream}
+          application/octet-stream:
+            schema: {description: 'A line of JSON, and then the input.', type: string, format: binary}
       responses: *submitResponses
   /v1/work/{kind}:
     parameters:
@@ -1132,7 +1115,7 @@ paths:
 
         `curl -f -X POST -D head -o in 'http://127.0.0.1:5000/v1/work/mp3?wait=50s&lease=10m'`
 
-        Then send the output to `PUT /v1/leases/{lease}`. A client gets only its own jobs, unless its
+        Then send the output to `PUT /v1/leases/{ticket}`. A client gets only its own jobs, unless its
         token serves the kind. If the connection breaks during the download, the lease is released
         immediately. If the lease expires, another worker gets the job.
 
@@ -1147,7 +1130,7 @@ paths:
           name: jobs
           in: query
           description: Lease up to this many jobs, each of which fits the worker on its own.
-          schema: {type: integer, minimum: 1, maximum: 256}
+          schema: {type: integer, format: int64, minimum: 1, maximum: 256}
         - &lookup
           name: Workmanager-Lookup
           in: header
@@ -1173,7 +1156,7 @@ paths:
           description: Set by a worker that runs registered programs without a sandbox, to the sysctl that forbids user namespaces or to `other`.
           schema: {type: string, pattern: '^[a-z0-9_.]{0,64}$'}
         - $ref: '#/components/parameters/Wait'
-        - $ref: '#/components/parameters/Lease'
+        - $ref: '#/components/parameters/LeaseParam'
         - $ref: '#/components/parameters/HasCores'
         - $ref: '#/components/parameters/HasMemory'
         - $ref: '#/components/parameters/HasArch'
@@ -1189,7 +1172,7 @@ paths:
         '200':
           description: A job. The body is its input.
           headers:
-            Workmanager-Job: {$ref: '#/components/headers/Job'}
+            Workmanager-Job: {$ref: '#/components/headers/JobHeader'}
             Workmanager-Lease:
               description: The lease ticket, which authorizes reports on the job.
               required: true
@@ -1205,18 +1188,18 @@ paths:
               description: The job's arguments as a query string, such as `arg=-q&arg=two+words`; absent if it has none.
               schema: {type: string, minLength: 1, maxLength: 2048}
             Workmanager-Args-Omitted:
-              description: Replaces `Workmanager-Args` if that would exceed 2 KiB, or less beside a long name, group and label. Read `action.args` from `GET /v1/leases/{lease}` instead.
+              description: Replaces `Workmanager-Args` if that would exceed 2 KiB, or less beside a long name, group and label. Read `action.args` from `GET /v1/leases/{ticket}` instead.
               schema: {type: string, minLength: 1}
             Workmanager-Attempt:
               description: The number of this lease of the job, starting at 1.
               required: true
-              schema: {type: integer, minimum: 1}
+              schema: {type: integer, format: int64, minimum: 1}
             Workmanager-Run-Attempt:
               description: The attempt number for a handler, starting at 1. Leases that were released with `Workmanager-Unstarted` do not count.
-              schema: {type: integer, minimum: 1}
+              schema: {type: integer, format: int64, minimum: 1}
             Workmanager-Retries-Left:
               description: How often the job can be retried after this attempt.
-              schema: {type: integer, minimum: 0}
+              schema: {type: integer, format: int64, minimum: 0}
             Workmanager-Group:
               description: The job's group, encoded like the name. Absent if it has none, or if the job belongs to another client.
               schema: {type: string, minLength: 1}
@@ -1254,7 +1237,7 @@ paths:
         - *handlersAs
         - *unconfined
         - $ref: '#/components/parameters/Wait'
-        - $ref: '#/components/parameters/Lease'
+        - $ref: '#/components/parameters/LeaseParam'
         - $ref: '#/components/parameters/HasCores'
         - $ref: '#/components/parameters/HasMemory'
         - $ref: '#/components/parameters/HasArch'
@@ -1297,8 +1280,8 @@ paths:
       requestBody:
         description: The bytes, at most 64 MiB unless the operator changed the limit.
         content:
-          '*/*':
-            schema: {description: The raw bytes., contentMediaType: application/octet-stream}
+          application/octet-stream:
+            schema: {description: The raw bytes., type: string, format: binary}
       responses:
         '204': {description: The blob is stored.}
         '400': {$ref: '#/components/responses/Malformed'}
@@ -1327,7 +1310,7 @@ paths:
       summary: Lease a specific program job.
       description: The response has `Workmanager-Lease` unless the job has finished or is leased to another worker.
       parameters:
-        - $ref: '#/components/parameters/Lease'
+        - $ref: '#/components/parameters/LeaseParam'
         - *leaseAs
       responses:
         '200':
@@ -1377,7 +1360,7 @@ paths:
                 type: object
                 required: [dropped]
                 properties:
-                  dropped: {type: integer, minimum: 0}
+                  dropped: {type: integer, format: int64, minimum: 0}
               example: {dropped: 1}
         '400': {$ref: '#/components/responses/Malformed'}
         '401': {$ref: '#/components/responses/Unauthorized'}
@@ -1412,8 +1395,6 @@ paths:
           application/x-ndjson:
             schema: {$ref: '#/components/schemas/WorkReport'}
             example: {lease: AZOixH4hfD6bGl0vYMToAQAAAAG1x0m3, output: SEVMTE8=}
-          '*/*':
-            schema: {$ref: '#/components/schemas/WorkReport'}
       responses:
         '200':
           description: One line per request line. The schema describes a single line.
@@ -1436,9 +1417,9 @@ paths:
       tags: [work]
       operationId: renewBatch
       summary: Renew many leases at once.
-      description: Like `POST /v1/leases/{lease}` for up to 1,000 leases, in one commit.
+      description: Like `POST /v1/leases/{ticket}` for up to 1,000 leases, in one commit.
       parameters:
-        - $ref: '#/components/parameters/Lease'
+        - $ref: '#/components/parameters/RenewalLease'
       requestBody:
         required: true
         content:
@@ -1452,14 +1433,18 @@ paths:
       responses:
         '200':
           description: All leases except the listed ones are renewed.
+          headers:
+            Workmanager-Lease-Seconds:
+              description: The shortest duration granted; absent if no lease was renewed.
+              schema: {type: string, pattern: '^[0-9.]+$'}
           content:
             application/json:
               schema:
                 type: object
                 required: [refused]
                 properties:
-                  refused: {type: array, items: {type: string}, description: 'Lease tickets. `POST /v1/leases/{lease}` gives the reason.'}
-                  watched: {type: array, items: {type: string}, description: 'Renewed tickets whose job''s log is being read. The worker may send it to `POST /v1/leases/{lease}/log`.'}
+                  refused: {type: array, items: {type: string}, description: 'Lease tickets. `POST /v1/leases/{ticket}` gives the reason.'}
+                  watched: {type: array, items: {type: string}, description: 'Renewed tickets whose job''s log is being read. The worker may send it to `POST /v1/leases/{ticket}/log`.'}
               example: {refused: []}
         '400': {$ref: '#/components/responses/Malformed'}
         '401': {$ref: '#/components/responses/Unauthorized'}
@@ -1472,7 +1457,7 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '507': {$ref: '#/components/responses/DiskFull'}
-  /v1/leases/{lease}:
+  /v1/leases/{ticket}:
     parameters:
       - $ref: '#/components/parameters/LeasePath'
     get:
@@ -1511,14 +1496,12 @@ paths:
         - $ref: '#/components/parameters/Usage'
       requestBody:
         description: The output, at most 64 MiB unless the operator changed the limit.
-        content:
-          '*/*':
-            schema: {description: The raw bytes., contentMediaType: application/octet-stream}
+        content: *bytesOrJSON
       responses: &reported
         '200':
           description: The updated job.
           headers:
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
           content:
             application/json:
@@ -1563,10 +1546,10 @@ paths:
       summary: Renew a lease and report progress.
       description: The lease then expires `lease` from now. The body is optional.
       parameters:
-        - $ref: '#/components/parameters/Lease'
+        - $ref: '#/components/parameters/RenewalLease'
       requestBody:
         content:
-          '*/*':
+          application/json:
             schema:
               type: object
               additionalProperties: false
@@ -1627,7 +1610,7 @@ paths:
           schema: {type: string, maxLength: 32}
           example: 60s
       responses: *reported
-  /v1/leases/{lease}/stderr:
+  /v1/leases/{ticket}/stderr:
     parameters:
       - $ref: '#/components/parameters/LeasePath'
     put:
@@ -1637,8 +1620,8 @@ paths:
       description: Send stderr before the output. The last 64 KiB are kept.
       requestBody:
         content:
-          '*/*':
-            schema: {description: The raw bytes., contentMediaType: application/octet-stream}
+          application/octet-stream:
+            schema: {description: The raw bytes., type: string, format: binary}
       responses:
         '204': {description: Stored.}
         '400': {$ref: '#/components/responses/Malformed'}
@@ -1654,7 +1637,7 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '507': {$ref: '#/components/responses/DiskFull'}
-  /v1/leases/{lease}/log:
+  /v1/leases/{ticket}/log:
     parameters:
       - $ref: '#/components/parameters/LeasePath'
     post:
@@ -1696,7 +1679,7 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
-  /v1/leases/{lease}/files/{sha512}:
+  /v1/leases/{ticket}/files/{sha512}:
     parameters:
       - $ref: '#/components/parameters/LeasePath'
       - $ref: '#/components/parameters/ContentPath'
@@ -1704,7 +1687,7 @@ paths:
       tags: [work]
       operationId: getLeasedFile
       summary: Download a file attached to a leased job.
-      description: The job's action lists the path and SHA-512 of each file; see `GET /v1/leases/{lease}`.
+      description: The job's action lists the path and SHA-512 of each file; see `GET /v1/leases/{ticket}`.
       parameters:
         - $ref: '#/components/parameters/Range'
         - $ref: '#/components/parameters/IfNoneMatch'
@@ -1723,7 +1706,7 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
-  /v1/leases/{lease}/input:
+  /v1/leases/{ticket}/input:
     parameters:
       - $ref: '#/components/parameters/LeasePath'
     get:
@@ -1759,7 +1742,7 @@ paths:
         - name: limit
           in: query
           description: Maximum number of jobs per page.
-          schema: {type: integer, minimum: 1, maximum: 10000, default: 100}
+          schema: {type: integer, format: int64, minimum: 1, maximum: 10000, default: 100}
         - $ref: '#/components/parameters/Wait'
       responses:
         '200':
@@ -1803,7 +1786,7 @@ paths:
         - name: limit
           in: query
           description: Maximum number to return.
-          schema: {type: integer, minimum: 1, maximum: 10000, default: 1000}
+          schema: {type: integer, format: int64, minimum: 1, maximum: 10000, default: 1000}
         - $ref: '#/components/parameters/Wait'
       responses:
         '200':
@@ -1873,7 +1856,7 @@ paths:
         for a client `workers_list`, `fleet.instances` and `audit.quarantined` are empty, and
         `fleet.decisions` is absent. A monitor gets a client's totals, plus `kinds` and their pauses.
       responses:
-        '200': {$ref: '#/components/responses/Status'}
+        '200': {$ref: '#/components/responses/StatusReply'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/Limited'}
@@ -1917,7 +1900,7 @@ paths:
         - name: limit
           in: query
           description: Maximum number to return.
-          schema: {type: integer, minimum: 1, maximum: 2000, default: 100}
+          schema: {type: integer, format: int64, minimum: 1, maximum: 2000, default: 100}
       responses:
         '200':
           description: The newest entries.
@@ -2014,7 +1997,7 @@ paths:
         - $ref: '#/components/parameters/ByOwner'
         - $ref: '#/components/parameters/ByError'
         - $ref: '#/components/parameters/ByErrorKey'
-        - {name: limit, in: query, description: Maximum number to return., schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
+        - {name: limit, in: query, description: Maximum number to return., schema: {type: integer, format: int64, minimum: 1, maximum: 200, default: 20}}
       responses:
         '200':
           description: The runs.
@@ -2044,8 +2027,8 @@ paths:
         - {name: from, in: query, description: 'Only bars that end at this position on the axis or later.', schema: {type: number, minimum: 0}}
         - {name: to, in: query, description: 'Only bars that start at this position or earlier.', schema: {type: number, minimum: 0}}
         - {name: host, in: query, description: 'Only the bars of this name in `hosts`.', schema: {type: string}}
-        - {name: limit, in: query, description: Maximum number of bars., schema: {type: integer, minimum: 2000, maximum: 250000, default: 2000}}
-        - {name: failures, in: query, description: Maximum length of `failures`., schema: {type: integer, minimum: 1, maximum: 1000, default: 20}}
+        - {name: limit, in: query, description: Maximum number of bars., schema: {type: integer, format: int64, minimum: 2000, maximum: 250000, default: 2000}}
+        - {name: failures, in: query, description: Maximum length of `failures`., schema: {type: integer, format: int64, minimum: 1, maximum: 1000, default: 20}}
       responses:
         '200':
           description: The timeline.
@@ -2079,7 +2062,7 @@ paths:
         - $ref: '#/components/parameters/ByError'
         - $ref: '#/components/parameters/ByErrorKey'
         - $ref: '#/components/parameters/BySince'
-        - {name: limit, in: query, description: Maximum number to return., schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
+        - {name: limit, in: query, description: Maximum number to return., schema: {type: integer, format: int64, minimum: 1, maximum: 200, default: 20}}
       responses:
         '200':
           description: The groups.
@@ -2113,7 +2096,7 @@ paths:
         - $ref: '#/components/parameters/ByOwner'
         - $ref: '#/components/parameters/ByError'
         - $ref: '#/components/parameters/ByErrorKey'
-        - {name: limit, in: query, description: Maximum number to return., schema: {type: integer, minimum: 1, maximum: 200, default: 20}}
+        - {name: limit, in: query, description: Maximum number to return., schema: {type: integer, format: int64, minimum: 1, maximum: 200, default: 20}}
       responses:
         '200':
           description: The kinds.
@@ -2435,7 +2418,7 @@ paths:
         '200':
           description: The limit now in effect.
           headers:
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
           content: *kindLimit
         '400': {$ref: '#/components/responses/Malformed'}
@@ -2513,7 +2496,7 @@ paths:
           description: The schedule now in effect. The header `Workmanager-Warning` repeats its `warnings`.
           headers:
             Workmanager-Warning: {$ref: '#/components/headers/Warning'}
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
           content: &schedule
             application/json:
@@ -2561,7 +2544,7 @@ paths:
         '204':
           description: The schedule is removed.
           headers:
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
         '401': {$ref: '#/components/responses/Unauthorized'}
         '403': {$ref: '#/components/responses/Forbidden'}
@@ -2589,7 +2572,7 @@ paths:
           description: A job with this key already exists.
           headers: &scheduleJobHeaders
             Location: {$ref: '#/components/headers/Location'}
-            Workmanager-Durability: {$ref: '#/components/headers/Durability'}
+            Workmanager-Durability: {$ref: '#/components/headers/DurabilityHeader'}
             Workmanager-Durability-Reason: {$ref: '#/components/headers/DurabilityReason'}
           content: &scheduleJob
             application/json:
@@ -2851,7 +2834,7 @@ paths:
               required: [instance]
               properties:
                 instance: {type: string, minLength: 1, maxLength: 63, description: The instance ID from the instance metadata.}
-                slot: {type: integer, minimum: 0, maximum: 100000, description: 'The slot tag from the instance metadata, if tags are available there.'}
+                slot: {type: integer, format: int64, minimum: 0, maximum: 100000, description: 'The slot tag from the instance metadata, if tags are available there.'}
       responses:
         '200':
           description: The credential.
@@ -2888,12 +2871,12 @@ paths:
             ETag: {$ref: '#/components/headers/ETag'}
             Cache-Control: {$ref: '#/components/headers/CacheControl'}
           content:
-            application/octet-stream: {schema: {contentMediaType: application/octet-stream}}
+            application/octet-stream: {schema: {type: string, format: binary}}
         '206':
           description: The range.
           headers: *program
           content:
-            application/octet-stream: {schema: {contentMediaType: application/octet-stream}}
+            application/octet-stream: {schema: {type: string, format: binary}}
         '304': {$ref: '#/components/responses/NotModified'}
         '404': {$ref: '#/components/responses/NotFound'}
         '500': {$ref: '#/components/responses/Internal'}
@@ -3026,7 +3009,7 @@ paths:
       summary: Check liveness.
       description: Returns 503 if a component has stopped, and names it in `detail`. Restart the node in that case.
       responses:
-        '200': {$ref: '#/components/responses/Health'}
+        '200': {$ref: '#/components/responses/HealthReply'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /readyz:
@@ -3048,7 +3031,7 @@ paths:
             it for readiness or liveness, which would take the surviving node out of service.
           schema: {type: string, pattern: '^([Tt][Rr][Uu][Ee]|[Ff][Aa][Ll][Ss][Ee]|1|0)$', default: 'false'}
       responses:
-        '200': {$ref: '#/components/responses/Health'}
+        '200': {$ref: '#/components/responses/HealthReply'}
         '422': {$ref: '#/components/responses/Invalid'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
@@ -3298,21 +3281,21 @@ components:
     ByError: {name: error, in: query, description: 'Only failed jobs whose error or `error_key`, with or without its quoted values, contains this text, ignoring the case of ASCII letters. The text is taken literally, and stderr is not searched. With the state `retrying`, it applies to the last attempt.', schema: {type: string, maxLength: 1024}}
     BySince: {name: since, in: query, description: 'Only jobs submitted since this time: RFC 3339, a date in UTC, or a duration such as `90`, `2h` or `1d12h`.', schema: {type: string, maxLength: 1024}}
     ByErrorKey: {name: error_key, in: query, description: 'Only failed jobs with exactly this key, with or without its quoted values; may be repeated.', schema: {type: array, items: {type: string}}}
-    Iterations:
+    IterationsParam:
       name: iterations
       in: query
       description: >-
         Required for a hash job, and rejected with `kind`. How many times SHA-512 is applied, 1 to
         9007199254740992 (2^53). A leading plus sign, leading zeros, surrounding spaces and single
         underscores between digits are accepted. If the parameter is repeated, the last value is used.
-      schema: {type: integer, minimum: 1, maximum: 9007199254740992}
+      schema: {type: integer, format: int64, minimum: 1, maximum: 9007199254740992}
       example: 1000
     Priority:
       name: priority
       in: query
       description: Higher priorities are leased first.
-      schema: {type: integer, minimum: 0, maximum: 9, default: 0}
-    Checkpoints:
+      schema: {type: integer, format: int64, minimum: 0, maximum: 9, default: 0}
+    CheckpointsParam:
       name: checkpoints
       in: query
       description: >-
@@ -3320,13 +3303,12 @@ components:
         at least 1,000 iterations apart, so a short job keeps fewer, or none: see its
         `checkpoints`. Such a job is always computed from its data, never taken from the result
         cache. By default none are kept.
-      schema: {type: integer, minimum: 0, maximum: 1000}
-    Kind:
+      schema: {type: integer, format: int64, minimum: 0, maximum: 1000}
+    KindParam:
       name: kind
       in: query
       description: Makes this a program job, for workers that request this kind. Omit it for a hash job.
       schema: {$ref: '#/components/schemas/Kind'}
-      example: mp3
     KindPath:
       name: kind
       in: path
@@ -3339,7 +3321,6 @@ components:
       in: query
       description: A program job's name in lists and downloads; by default the file name in a multipart form.
       schema: {type: string, maxLength: 255}
-      example: in.wav
     Timing:
       name: Workmanager-Timing
       in: header
@@ -3364,46 +3345,42 @@ components:
         handlers get. A batch has 0 or 1 for each report, separated by commas.
       schema: {type: string}
       example: '1'
-    Run:
+    RunParam:
       name: run
       in: query
       description: Groups program jobs into a run. Lists omit the suffix from the last `~`.
       schema: {type: string, maxLength: 255}
-      example: episode-12~4f09c2
     Label:
       name: label
       in: query
       description: A label for filtering program jobs.
       schema: {type: string, maxLength: 255}
-      example: podcast
     OutputName:
       name: output_name
       in: query
       description: The output's file name.
       schema: {type: string, maxLength: 255}
-      example: out.mp3
-    Arg:
+    ArgParam:
       name: arg
       in: query
       description: An argument for the job's program. Repeat the parameter for each argument, in order.
       schema: {type: array, items: {type: string}}
-      example: [-b, 128k]
     Retries:
       name: retries
       in: query
       description: How many times a program job is retried after a failure; by default 2.
-      schema: {type: integer, minimum: 0, maximum: 100}
+      schema: {type: integer, format: int64, minimum: 0, maximum: 100}
     Cores:
       name: cores
       in: query
       description: Cores the program needs; by default 1. Workers with fewer do not get the job.
-      schema: {type: integer, minimum: 1, maximum: 4096}
+      schema: {type: integer, format: int64, minimum: 1, maximum: 4096}
     Memory:
       name: memory
       in: query
       description: Bytes of memory the program needs. Workers with less do not get the job.
-      schema: {type: integer, minimum: 0, maximum: 1125899906842624}
-    Timeout:
+      schema: {type: integer, format: int64, minimum: 0, maximum: 1125899906842624}
+    TimeoutParam:
       name: timeout
       in: query
       description: >-
@@ -3411,19 +3388,16 @@ components:
         the attempt fails: `workmanager worker` and the clients report the timeout, and the node ends the lease of an HTTP
         worker that asks for it with `enforce_timeout`. By default there is no limit.
       schema: {type: string, maxLength: 32}
-      example: 10m
     Delay:
       name: delay
       in: query
       description: 'Start no earlier than this long from now: seconds, or a duration such as `10m` or `7d`, up to 366 days. Not allowed with `run_at` or `lease`.'
       schema: {type: string, maxLength: 32}
-      example: 10m
     RunAt:
       name: run_at
       in: query
       description: Start no earlier than this RFC 3339 time, which needs a zone and is at most 366 days ahead. A past time means now.
       schema: {type: string, format: date-time}
-      example: '2026-11-27T09:00:00Z'
     MaxBackoff:
       name: max_backoff
       in: query
@@ -3431,7 +3405,6 @@ components:
         The longest delay before a retry: seconds, or a duration such as `1h`, up to 24h. With it, each
         delay is shortened by up to a quarter, so that retries spread out. By default the longest delay is 60 s.
       schema: {type: string, maxLength: 32}
-      example: 1h
     Group:
       name: group
       in: query
@@ -3439,7 +3412,6 @@ components:
         The jobs of a group run one at a time, in the order in which they were acknowledged. A group has up
         to 255 bytes, belongs to one client and spans kinds. Not allowed with `lease`.
       schema: {type: string, minLength: 1, maxLength: 255}
-      example: acct-7
     Unique:
       name: unique
       in: query
@@ -3452,7 +3424,7 @@ components:
       in: query
       description: The job waits for no other job, and the other jobs of its group wait until it has ended. Needs `group`.
       schema: {type: boolean}
-    Arch:
+    ArchParam:
       name: arch
       in: query
       description: The GOARCH the program needs. Other workers do not get the job.
@@ -3461,12 +3433,12 @@ components:
       name: cores
       in: query
       description: Cores available. Jobs that need more are skipped. By default there is no limit.
-      schema: {type: integer, minimum: 1, maximum: 4096}
+      schema: {type: integer, format: int64, minimum: 1, maximum: 4096}
     HasMemory:
       name: memory
       in: query
       description: Bytes of memory available. Jobs that need more are skipped. By default there is no limit.
-      schema: {type: integer, minimum: 0, maximum: 1125899906842624}
+      schema: {type: integer, format: int64, minimum: 0, maximum: 1125899906842624}
     HasArch:
       name: arch
       in: query
@@ -3478,14 +3450,19 @@ components:
       required: true
       description: The SHA-512 of the bytes, as `sha512sum` prints it.
       schema: {type: string, pattern: '^[0-9a-fA-F]{128}$'}
-    Lease:
+    LeaseParam:
       name: lease
       in: query
       description: 'Lease duration: seconds, or a duration such as `90s` or `10m`, from 1s to 24h.'
       schema: {type: string, maxLength: 32, default: 1m}
       example: 10m
-    LeasePath:
+    RenewalLease:
       name: lease
+      in: query
+      description: 'New lease duration, from 1s to 24h. By default the longest of its original duration, its current one and a minute.'
+      schema: {type: string, maxLength: 32}
+    LeasePath:
+      name: ticket
       in: path
       required: true
       description: The ticket from the `Workmanager-Lease` response header.
@@ -3515,7 +3492,6 @@ components:
         iterations returns 409. While disconnected, both nodes may accept the same key. On reconnection
         identical jobs merge; if the jobs differ, only one is kept.
       schema: {type: string, minLength: 1, maxLength: 255, pattern: '^[!-~]+$'}
-      example: order-1
     Headers:
       name: Workmanager-Headers
       in: header
@@ -3523,7 +3499,6 @@ components:
         The job's `headers`, as in `SubmitJob`, form-encoded: `a=b&c=d`. A node before 0.7.0 ignores them,
         so check `Workmanager-Headers-Stored` in the response.
       schema: {type: string}
-      example: request-id=7f3a
     Wait:
       name: wait
       in: query
@@ -3553,7 +3528,7 @@ components:
     Warning:
       description: The request succeeded, but probably not as intended, as when a parameter was ignored. The text explains how to fix the request.
       schema: {type: string}
-    Durability:
+    DurabilityHeader:
       description: >-
         `both`: fsynced in the databases of both nodes. `local`: fsynced here, and replicated
         later.
@@ -3563,7 +3538,7 @@ components:
     DurabilityAsked:
       description: The job's durability; absent if no job was committed.
       schema: {$ref: '#/components/schemas/Durability'}
-    Job:
+    JobHeader:
       description: The id of the job; absent if there is none.
       schema: {$ref: '#/components/schemas/ID'}
     LeaseSeconds:
@@ -3598,11 +3573,11 @@ components:
       schema: {type: string, minLength: 1}
     RetryAfter:
       description: Seconds to wait before a retry.
-      schema: {type: integer, minimum: 0}
+      schema: {type: integer, format: int64, minimum: 0}
       example: 1
     TopLimit:
       description: The limit that replaced `top`; absent if `top` was within it.
-      schema: {type: integer, minimum: 0}
+      schema: {type: integer, format: int64, minimum: 0}
     Location:
       description: The URL of the resource.
       schema: {type: string, minLength: 1}
@@ -3618,12 +3593,12 @@ components:
       required: true
       schema: {type: string, const: no-cache}
   responses:
-    Status:
+    StatusReply:
       description: The snapshot.
       content:
         application/json:
           schema: {$ref: '#/components/schemas/Status'}
-    Health:
+    HealthReply:
       description: The check passed.
       content:
         application/json:
@@ -3763,6 +3738,7 @@ components:
       enum: [both, local]
     Iterations:
       type: integer
+      format: int64
       minimum: 1
       maximum: 9007199254740992
     JSONData:
@@ -3787,7 +3763,6 @@ components:
       minLength: 1
       maxLength: 63
       pattern: '^[A-Za-z0-9._+@-]+$'
-      example: mp3
     LeasedJob:
       type: object
       description: A leased job and its action.
@@ -3807,22 +3782,22 @@ components:
             input: {type: string, pattern: '^[0-9a-f]{128}$', description: The SHA-512 of the input; absent for an empty input.}
             files:
               type: array
-              description: Attached files, sorted by `path`. Download each with `GET /v1/leases/{lease}/files/{sha512}`.
+              description: Attached files, sorted by `path`. Download each with `GET /v1/leases/{ticket}/files/{sha512}`.
               items:
                 type: object
                 required: [path, sha512, size]
                 properties:
                   path: {type: string, minLength: 1, description: Relative to the program's working directory.}
                   sha512: {type: string, pattern: '^[0-9a-f]{128}$'}
-                  size: {type: integer, minimum: 0, description: Bytes.}
+                  size: {type: integer, format: int64, minimum: 0, description: Bytes.}
                   executable: {type: boolean}
         needs: &leasedNeeds
           type: object
           description: The job's resource requirements.
           required: [cores]
           properties:
-            cores: {type: integer, minimum: 1}
-            memory: {type: integer, minimum: 1, description: Bytes.}
+            cores: {type: integer, format: int64, minimum: 1}
+            memory: {type: integer, format: int64, minimum: 1, description: Bytes.}
             timeout: {type: number, exclusiveMinimum: 0, description: 'Time limit for this attempt, in seconds.'}
             arch: {$ref: '#/components/schemas/Arch'}
         lease_seconds: {type: number, minimum: 0, description: Seconds until the lease expires.}
@@ -3848,9 +3823,9 @@ components:
               id: {$ref: '#/components/schemas/ID'}
               lease: {type: string, minLength: 1, description: The lease ticket.}
               name: {type: string, minLength: 1, description: The job's name.}
-              attempt: {type: integer, minimum: 1, description: The number of this lease of the job.}
-              run_attempt: {type: integer, minimum: 1, description: 'The attempt number for a handler: `attempt` less the leases that were released with `Workmanager-Unstarted`. Absent if there were none.'}
-              retries_left: {type: integer, minimum: 0, description: How often the job can be retried after this attempt.}
+              attempt: {type: integer, format: int64, minimum: 1, description: The number of this lease of the job.}
+              run_attempt: {type: integer, format: int64, minimum: 1, description: 'The attempt number for a handler: `attempt` less the leases that were released with `Workmanager-Unstarted`. Absent if there were none.'}
+              retries_left: {type: integer, format: int64, minimum: 0, description: How often the job can be retried after this attempt.}
               group: {type: string, minLength: 1, description: The job's group. Absent if the job belongs to another client.}
               label: {type: string, minLength: 1, description: The job's label. Absent if the job belongs to another client.}
               headers: *leasedHeaders
@@ -3858,8 +3833,8 @@ components:
               found: {type: boolean, description: 'A job of the kind `lookup` that you can list, in any state, may have the first word of `name` as its name. If `lookup` is set and this is absent, there is none.'}
               action: *leasedAction
               needs: *leasedNeeds
-              input: {type: string, format: byte, description: 'An input of up to 4 KiB, in base64. If it is absent and `input_bytes` is not 0, use `GET /v1/leases/{lease}/input`.'}
-              input_bytes: {type: integer, minimum: 0, description: The size of the input.}
+              input: {type: string, format: byte, description: 'An input of up to 4 KiB, in base64. If it is absent and `input_bytes` is not 0, use `GET /v1/leases/{ticket}/input`.'}
+              input_bytes: {type: integer, format: int64, minimum: 0, description: The size of the input.}
       example:
         jobs: [{id: 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801, lease: AZOixH4hfD6bGl0vYMToAQAAAAG1x0m3, attempt: 1, action: {kind: date}, needs: {cores: 1}, input_bytes: 0}]
     WorkReport:
@@ -3878,19 +3853,18 @@ components:
           additionalProperties: false
           properties:
             sha512: {type: string, pattern: '^[0-9a-fA-F]{128}$', description: The SHA-512 of the output.}
-            bytes: {type: integer, minimum: 0, description: The size of the output.}
+            bytes: {type: integer, format: int64, minimum: 0, description: The size of the output.}
         type: {type: string, description: Media type of the output.}
         error: {type: string, description: Why the attempt failed.}
         final: {type: boolean, description: Fail the job without retrying.}
         back: {type: boolean, description: Release the lease without counting a failure. Another worker can lease the job immediately.}
         start: {type: boolean, description: 'Record that the work begins, unless an earlier attempt has. Safe to repeat. A release or snooze of this lease clears the record, and so does a manual retry.'}
-        retry_after: {type: [string, number], description: 'With `error`, the delay before the next attempt; with `back`, a snooze. Seconds, or a duration such as `90s`, from 0 to 24h.'}
+        retry_after: {oneOf: [{type: string}, {type: number}], description: 'With `error`, the delay before the next attempt; with `back`, a snooze. Seconds, or a duration such as `90s`, from 0 to 24h.'}
         stderr: {type: string, format: byte, description: 'The end of stderr, in base64.'}
     Arch:
       type: string
       description: An architecture, as in GOARCH.
       enum: [amd64, arm64, '386', arm, riscv64, ppc64le, s390x, loong64, ppc64, mips64le, mips64, mipsle, mips, none]
-      example: arm64
     Arg:
       description: 'An argument: a string, or an object with its base64 if it is not UTF-8.'
       oneOf:
@@ -3911,8 +3885,8 @@ components:
         data: {type: string, contentEncoding: base64, description: Padded standard base64.}
         iterations: {$ref: '#/components/schemas/Iterations'}
         key: {type: string, maxLength: 255, description: 'Same as the Idempotency-Key header, for this job.'}
-        priority: {type: integer, minimum: 0, maximum: 9, description: Higher priorities are leased first; by default 0.}
-        checkpoints: {type: integer, minimum: 0, maximum: 1000, description: Same as the `checkpoints` parameter.}
+        priority: {type: integer, format: int64, minimum: 0, maximum: 9, description: Higher priorities are leased first; by default 0.}
+        checkpoints: {type: integer, format: int64, minimum: 0, maximum: 1000, description: Same as the `checkpoints` parameter.}
         kind: {$ref: '#/components/schemas/Kind'}
         name: {type: string, maxLength: 255, description: A program job's name.}
         args: {type: array, items: {$ref: '#/components/schemas/Arg'}, description: The program's arguments.}
@@ -3920,7 +3894,7 @@ components:
         run: {type: string, maxLength: 255, description: Groups program jobs into a run. Lists omit the suffix from the last `~`.}
         label: {type: string, maxLength: 255, description: A label for filtering program jobs.}
         output_name: {type: string, maxLength: 255, description: The output's file name.}
-        retries: {type: integer, minimum: 0, maximum: 100, description: How many times a program job is retried after a failure; by default 2.}
+        retries: {type: integer, format: int64, minimum: 0, maximum: 100, description: How many times a program job is retried after a failure; by default 2.}
         program: {type: string, description: 'The program''s name, or its path among `files`; by default the kind.'}
         files:
           type: array
@@ -3933,13 +3907,13 @@ components:
               path: {type: string, minLength: 1, description: Relative to the program's working directory.}
               sha512: {type: string, pattern: '^[0-9a-fA-F]{128}$'}
               executable: {type: boolean}
-        cores: {type: integer, minimum: 0, maximum: 4096, description: Same as the `cores` parameter.}
-        memory: {type: integer, minimum: 0, maximum: 1125899906842624, description: Same as the `memory` parameter.}
-        timeout: {type: [string, number], minimum: 0, maximum: 2592000, description: 'Time limit per attempt: seconds, or a duration such as `90s` or `1d`; 0 for none.'}
+        cores: {type: integer, format: int64, minimum: 0, maximum: 4096, description: Same as the `cores` parameter.}
+        memory: {type: integer, format: int64, minimum: 0, maximum: 1125899906842624, description: Same as the `memory` parameter.}
+        timeout: {oneOf: [{type: string}, {type: number, minimum: 0, maximum: 2592000}], description: 'Time limit per attempt: seconds, or a duration such as `90s` or `1d`; 0 for none.'}
         arch: {type: string, description: Same as the `arch` parameter; empty for any.}
-        delay: {type: [string, number], description: 'Start a program job no earlier than this long from now: seconds, or a duration such as `10m` or `7d`, up to 366 days.'}
+        delay: {oneOf: [{type: string}, {type: number}], description: 'Start a program job no earlier than this long from now: seconds, or a duration such as `10m` or `7d`, up to 366 days.'}
         run_at: {type: string, format: date-time, description: 'Start a program job no earlier than this time, at most 366 days ahead. Not allowed with `delay`.'}
-        max_backoff: {type: [string, number], description: 'The longest delay before a retry of a program job: seconds, or a duration such as `1h`, up to 24h; by default 60 s.'}
+        max_backoff: {oneOf: [{type: string}, {type: number}], description: 'The longest delay before a retry of a program job: seconds, or a duration such as `1h`, up to 24h; by default 60 s.'}
         group: {type: string, minLength: 1, maxLength: 255, description: 'The jobs of a group run one at a time, in order. For program jobs only.'}
         unique: {type: boolean, description: Same as the `unique` parameter; not allowed with `key`.}
         parallel: {type: boolean, description: Same as the `parallel` parameter.}
@@ -3958,8 +3932,8 @@ components:
         id: {$ref: '#/components/schemas/ID'}
         state: {$ref: '#/components/schemas/State'}
         iterations: {$ref: '#/components/schemas/Iterations'}
-        done: {type: integer, minimum: 0, maximum: 9007199254740992, description: Iterations done; equal to iterations when completed.}
-        priority: {type: integer, minimum: 0, maximum: 9}
+        done: {type: integer, format: int64, minimum: 0, maximum: 9007199254740992, description: Iterations done; equal to iterations when completed.}
+        priority: {type: integer, format: int64, minimum: 0, maximum: 9}
         rate: {type: number, exclusiveMinimum: 0, description: Iterations per second; while leased and known.}
         eta: {type: number, exclusiveMinimum: 0, description: Estimated seconds remaining; while leased and known.}
         value: {$ref: '#/components/schemas/Value'}
@@ -3968,10 +3942,10 @@ components:
         durability_reason: {type: string, minLength: 1}
         replicated: {type: boolean, description: 'Whether the job as shown is on the disks of both nodes; the same as `durability: both`.'}
         owner: {type: string, minLength: 1, maxLength: 63, description: 'The name of the submitting client''s token; absent for an operator''s job, or if no tokens are required.'}
-        attempts: {type: integer, minimum: 0, description: Number of leases so far.}
+        attempts: {type: integer, format: int64, minimum: 0, description: Number of leases so far.}
         worker: {type: string, minLength: 1, description: The worker that holds the lease.}
-        checkpoints: {type: integer, minimum: 1, maximum: 1000, description: Number of checkpoints to keep; absent if none.}
-        resumed_from: {type: integer, minimum: 1, description: Iterations reused from the result of another job with the same data; absent if none.}
+        checkpoints: {type: integer, format: int64, minimum: 1, maximum: 1000, description: Number of checkpoints to keep; absent if none.}
+        resumed_from: {type: integer, format: int64, minimum: 1, description: Iterations reused from the result of another job with the same data; absent if none.}
         node: {type: string, description: 'For a hash job, its home: the node that may lease it. For a program job, the node that accepted it.'}
         pulled: {type: boolean, description: Returned by a consuming pull.}
         purged: {type: boolean, description: Erased by its owner.}
@@ -3980,15 +3954,15 @@ components:
         kind: {$ref: '#/components/schemas/Kind'}
         name: {type: string, maxLength: 1024, description: A program job's name.}
         progress: {type: number, minimum: 0, maximum: 1, description: 'The fraction done, as reported by a program job''s worker. A program job''s `iterations` is 1.'}
-        input_bytes: {type: integer, minimum: 0, description: Size of a program job's input.}
-        output_bytes: {type: integer, minimum: 0, description: Size of a completed program job's output. `value` is the output's SHA-512.}
+        input_bytes: {type: integer, format: int64, minimum: 0, description: Size of a program job's input.}
+        output_bytes: {type: integer, format: int64, minimum: 0, description: Size of a completed program job's output. `value` is the output's SHA-512.}
         output_type: {type: string, minLength: 1, description: 'The output''s media type, as reported by the worker.'}
         arriving: {type: boolean, description: 'The input or output is still being replicated to this node. Until then the job shows its previous state, or queued.'}
         arriving_from: {type: string, description: The node that has the blob.}
         lost: {type: boolean, description: 'The job failed because its input or output is gone: the only disk with a copy was lost, or every copy is damaged. Resubmit with the same Idempotency-Key to reopen the job.'}
         run: {type: string, description: The run the job belongs to.}
         labels: {type: array, items: {type: string}}
-        retries: {type: integer, description: How many times a program job is retried after a failure.}
+        retries: {type: integer, format: int64, description: How many times a program job is retried after a failure.}
         run_at: {type: string, format: date-time, description: 'When a delayed job becomes due. Otherwise the start that the job was submitted with, if that was in the future.'}
         delayed: {type: string, enum: [scheduled, retry, snoozed, held], description: Why a queued job cannot start yet. A held job waits for another job of its group.}
         group: {type: string, description: The job's group.}
@@ -3996,7 +3970,7 @@ components:
         parallel: {type: boolean, description: The job waits for no other job of its group.}
         run_seconds: {type: number, description: Duration of the current or last attempt.}
         preview: {type: string, description: 'Only in lists, for a job without a name: the first 80 characters of a text input of up to 4 KiB, while the node has it.'}
-        exit_code: {type: integer, description: Exit code of the last attempt.}
+        exit_code: {type: integer, format: int64, description: Exit code of the last attempt.}
         signal: {type: string, description: The signal that ended the last attempt.}
         command: {type: array, items: {type: string}, description: 'The program and its arguments.'}
         env: {type: array, items: {type: string}, description: 'Names of the environment variables, without values.'}
@@ -4006,7 +3980,7 @@ components:
         stderr_tail: {type: string, description: 'The last 4 KiB of stderr.'}
         stdin: {type: string, enum: [file, line, unknown], description: 'The source of stdin: the file `name`, or `name` as a line. Missing if there was none.'}
         dir: {type: string, description: The run's working directory.}
-        behind: {type: integer, minimum: 1, description: 'The number of held jobs in the group, if they wait for this job.'}
+        behind: {type: integer, format: int64, minimum: 1, description: 'The number of held jobs in the group, if they wait for this job.'}
         behind_at_least: {type: boolean, description: 'Counting stopped at 10,000, so `behind` is a lower bound.'}
         error_key: {type: string, description: 'The error without the job''s name, IDs, long numbers and quoted values, used to group failures.'}
         cost: {type: number, description: 'Cost of all attempts in dollars, if the fleet''s price is known.'}
@@ -4024,15 +3998,15 @@ components:
               at: {type: string, format: date-time}
               seconds: {type: number, minimum: 0}
               worker: {type: string, minLength: 1}
-              exit_code: {type: integer}
+              exit_code: {type: integer, format: int64}
               error: {type: string, minLength: 1, description: Why the attempt failed.}
               cpu_seconds: {type: number, minimum: 0}
-              max_rss_bytes: {type: integer, minimum: 0}
+              max_rss_bytes: {type: integer, format: int64, minimum: 0}
               host: {type: string, minLength: 1}
-              slot: {type: integer, minimum: 1, description: 'Among the worker''s slots on the host, from 1.'}
+              slot: {type: integer, format: int64, minimum: 1, description: 'Among the worker''s slots on the host, from 1.'}
         seconds: {type: number, minimum: 0, description: Wall time of the last finished attempt.}
         cpu_seconds: {type: number, minimum: 0, description: 'User and system time of that attempt, with the child processes that the program waited for. This and the next two fields are missing unless the worker reported them.'}
-        max_rss_bytes: {type: integer, minimum: 0, description: 'Peak resident memory of the largest process of that attempt. On Linux, a program smaller than about 20 MiB shows that much.'}
+        max_rss_bytes: {type: integer, format: int64, minimum: 0, description: 'Peak resident memory of the largest process of that attempt. On Linux, a program smaller than about 20 MiB shows that much.'}
         host: {type: string, minLength: 1, description: The machine of that attempt.}
     Checkpoints:
       type: object
@@ -4061,7 +4035,7 @@ components:
             properties:
               id: {$ref: '#/components/schemas/ID'}
               iterations: {$ref: '#/components/schemas/Iterations'}
-              done: {type: integer, minimum: 0, maximum: 9007199254740992}
+              done: {type: integer, format: int64, minimum: 0, maximum: 9007199254740992}
               rate: {type: number, exclusiveMinimum: 0, description: Iterations per second; once it is known.}
               eta: {type: number, exclusiveMinimum: 0, description: Estimated seconds remaining.}
               worker: {type: string, minLength: 1}
@@ -4070,12 +4044,12 @@ components:
       type: object
       required: [version, job, v1, iterations, value, checkpoints, checkpoints_digest, created_at, finished_at, node, public_key, signature]
       properties:
-        version: {type: integer, enum: [1]}
+        version: {type: integer, format: int64, enum: [1]}
         job: {$ref: '#/components/schemas/ID'}
         v1: {$ref: '#/components/schemas/Value'}
         iterations: {$ref: '#/components/schemas/Iterations'}
         value: {$ref: '#/components/schemas/Value'}
-        checkpoints: {type: integer, minimum: 0, maximum: 1000, description: 'Number of checkpoints, excluding v1 and the value.'}
+        checkpoints: {type: integer, format: int64, minimum: 0, maximum: 1000, description: 'Number of checkpoints, excluding v1 and the value.'}
         checkpoints_digest:
           type: string
           pattern: '^[0-9a-f]{64}$'
@@ -4109,7 +4083,7 @@ components:
       description: The number of matching jobs, on the first page for the state `retrying`, `snoozed`, `scheduled` or `held`.
       required: [jobs]
       properties:
-        jobs: {type: integer, description: Number of matching jobs.}
+        jobs: {type: integer, format: int64, description: Number of matching jobs.}
         at_least: {type: boolean, description: 'Counting stopped after 10,000 jobs had been examined.'}
     BatchLine:
       type: object
@@ -4118,7 +4092,7 @@ components:
         this node but the peer did not confirm `ack=both`.
       required: [line]
       properties:
-        line: {type: integer, minimum: 1, description: The number of the line in the body.}
+        line: {type: integer, format: int64, minimum: 1, description: The number of the line in the body.}
         id: {$ref: '#/components/schemas/ID'}
         state: {$ref: '#/components/schemas/State'}
         durability: {$ref: '#/components/schemas/Durability'}
@@ -4140,14 +4114,14 @@ components:
       required: [node, created_at]
       properties:
         owner: {type: string, minLength: 1, maxLength: 63}
-        priority: {type: integer, minimum: 1, maximum: 9, description: Absent if 0.}
+        priority: {type: integer, format: int64, minimum: 1, maximum: 9, description: Absent if 0.}
         durability_reason: {type: string, minLength: 1}
         node: {type: string, description: The node that accepted the job.}
         created_at: {type: string, format: date-time}
         name: {type: string, maxLength: 1024}
         run: {type: string}
         labels: {type: array, items: {type: string}}
-        retries: {type: integer, minimum: 1, description: Absent if 0.}
+        retries: {type: integer, format: int64, minimum: 1, description: Absent if 0.}
     Result:
       type: object
       required: [id, value, iterations, completed_at]
@@ -4169,7 +4143,7 @@ components:
       description: The recent past and the near future of a kind's jobs.
       required: [step_seconds, steps, total, scheduled, retrying, held]
       properties:
-        step_seconds: {type: integer, description: The length of a step.}
+        step_seconds: {type: integer, format: int64, description: The length of a step.}
         steps: {type: array, items: {$ref: '#/components/schemas/Period'}, description: 'A step per minute or per half hour, oldest first. The last one has not ended.'}
         total: {$ref: '#/components/schemas/Period'}
         sampled: {type: boolean, description: The figures are estimates from a sample of the jobs.}
@@ -4184,9 +4158,9 @@ components:
       required: [at, completed, failed, failed_attempts]
       properties:
         at: {type: string, format: date-time, description: The beginning of the period.}
-        completed: {type: integer, minimum: 0}
-        failed: {type: integer, minimum: 0, description: Jobs that failed with no retry left.}
-        failed_attempts: {type: integer, minimum: 0, description: 'Attempts that failed or were lost, among the latest 20 of each job, open or ended.'}
+        completed: {type: integer, format: int64, minimum: 0}
+        failed: {type: integer, format: int64, minimum: 0, description: Jobs that failed with no retry left.}
+        failed_attempts: {type: integer, format: int64, minimum: 0, description: 'Attempts that failed or were lost, among the latest 20 of each job, open or ended.'}
         wait: {$ref: '#/components/schemas/Quantiles'}
         duration: {$ref: '#/components/schemas/Quantiles'}
     Quantiles:
@@ -4212,7 +4186,7 @@ components:
       description: A limit on the jobs of a kind. An absent field means no limit.
       additionalProperties: false
       properties:
-        concurrency: {type: integer, minimum: 0, description: The maximum number of running jobs.}
+        concurrency: {type: integer, format: int64, minimum: 0, description: The maximum number of running jobs.}
         rate: {type: string, description: 'The attempts that may start per period, such as `100/1m` or `5/s`.'}
         fair: {type: boolean, description: 'Labels take turns within a priority. Only `/v1/kinds/{kind}/limit` reports it.'}
     ScheduleSpec:
@@ -4223,16 +4197,16 @@ components:
       properties: &scheduleSpec
         cron: {type: string, description: 'The five fields of a crontab line, such as `30 2 * * *`, or a shorthand such as `@daily`.'}
         zone: {type: string, description: 'An IANA time zone, such as `Europe/Berlin`; by default `UTC`.'}
-        catch_up: {type: [string, number], description: 'How late the latest missed slot still runs; by default `24h`. The node applies at least a minute, but skips a slot that is older than its retained history.'}
+        catch_up: {oneOf: [{type: string}, {type: number}], description: 'How late the latest missed slot still runs; by default `24h`. The node applies at least a minute, but skips a slot that is older than its retained history.'}
         overlap: {type: boolean, description: 'Jobs may run at the same time. Otherwise they are unique in the group `cron:NAME`.'}
         kind: {$ref: '#/components/schemas/Kind'}
         data: {type: string, contentEncoding: base64, description: 'The input of each job, at most 4 KiB, in padded standard base64.'}
         args: {type: array, items: {type: string}, description: 'The program''s arguments, at most 4 KiB.'}
         label: {type: string, maxLength: 255, description: A label for filtering the jobs.}
-        priority: {type: integer, minimum: 0, maximum: 9, description: Higher priorities are leased first; by default 0.}
-        retries: {type: integer, minimum: 0, maximum: 100, description: How many times a job is retried after a failure; by default 2.}
-        timeout: {type: [string, number], minimum: 0, description: 'Time limit per attempt: seconds, or a duration such as `90s`.'}
-        max_backoff: {type: [string, number], description: The longest delay before a retry; by default `1m`.}
+        priority: {type: integer, format: int64, minimum: 0, maximum: 9, description: Higher priorities are leased first; by default 0.}
+        retries: {type: integer, format: int64, minimum: 0, maximum: 100, description: How many times a job is retried after a failure; by default 2.}
+        timeout: {oneOf: [{type: string}, {type: number, minimum: 0}], description: 'Time limit per attempt: seconds, or a duration such as `90s`.'}
+        max_backoff: {oneOf: [{type: string}, {type: number}], description: The longest delay before a retry; by default `1m`.}
     Schedule:
       type: object
       description: A stored ScheduleSpec, with its defaults filled in.
@@ -4286,7 +4260,7 @@ components:
       properties:
         type: {type: string, description: 'A URI that ends in the code.'}
         title: {type: string, minLength: 1}
-        status: {type: integer, minimum: 400, maximum: 599}
+        status: {type: integer, format: int64, minimum: 400, maximum: 599}
         detail: {type: string, minLength: 1}
         code:
           type: string
@@ -4309,8 +4283,8 @@ components:
       required: [Jobs, Workers, node, version, boot, started_at, now, key_scope, queued, leased, completed, failed, cancelled, pulled, remaining_iterations, rate_iterations, rate_completed, rate_enqueued, lane_rate, retention, retention_seconds, store_bytes, wal_bytes, disk_free_bytes, writable, alarms, cache, workers_list, audit, fleet, clients, forecast, failures, peer, since_start]
       properties:
         pauses: {type: array, items: {$ref: '#/components/schemas/Pause'}}
-        Jobs: {type: integer, minimum: 0, description: 'Hash jobs waiting, at both nodes; the same as queued. Program jobs are in all_kinds.'}
-        Workers: {type: integer, minimum: 0, description: 'Live workers for hash jobs at both nodes, one per core.'}
+        Jobs: {type: integer, format: int64, minimum: 0, description: 'Hash jobs waiting, at both nodes; the same as queued. Program jobs are in all_kinds.'}
+        Workers: {type: integer, format: int64, minimum: 0, description: 'Live workers for hash jobs at both nodes, one per core.'}
         node: {type: string, minLength: 1, description: This node's name.}
         version: {type: string, minLength: 1}
         release: {type: string, minLength: 1, description: The release number of the source. Absent before 0.9.0.}
@@ -4332,12 +4306,12 @@ components:
           properties:
             cluster: {type: string, description: The value of `--cluster`.}
             owner: {type: string, description: The owner of the caller's jobs; empty for none.}
-        queued: {type: integer, minimum: 0, description: 'Hash jobs of the whole pair, like the next four fields.'}
-        leased: {type: integer, minimum: 0}
-        completed: {type: integer, minimum: 0, description: Completed jobs within the retention time.}
-        failed: {type: integer, minimum: 0}
-        cancelled: {type: integer, minimum: 0}
-        pulled: {type: integer, minimum: 0, description: Completed jobs returned by a consuming pull.}
+        queued: {type: integer, format: int64, minimum: 0, description: 'Hash jobs of the whole pair, like the next four fields.'}
+        leased: {type: integer, format: int64, minimum: 0}
+        completed: {type: integer, format: int64, minimum: 0, description: Completed jobs within the retention time.}
+        failed: {type: integer, format: int64, minimum: 0}
+        cancelled: {type: integer, format: int64, minimum: 0}
+        pulled: {type: integer, format: int64, minimum: 0, description: Completed jobs returned by a consuming pull.}
         remaining_iterations: {type: number, minimum: 0, description: 'Iterations left in all open jobs, counted from their checkpoints.'}
         oldest_queued_at: {type: string, format: date-time, description: "When the oldest job that waits for a worker was submitted; program jobs count unless their kind is paused."}
         rate_iterations: {type: number, minimum: 0, description: Iterations per second over the last 10 s. This and the other rates cover this node only.}
@@ -4349,15 +4323,15 @@ components:
         min_retention_seconds: {type: number, minimum: 0, description: How long ended jobs are kept when space is short; absent without `--min-retention`.}
         history_since: {type: string, format: date-time, description: How far back the ended jobs reach; absent if there are none.}
         space_warning: {$ref: '#/components/schemas/SpaceWarning'}
-        reusable_bytes: {type: integer, minimum: 0, description: 'The part of `store_bytes` that is free for new jobs, but not for blobs or backups.'}
-        store_bytes: {type: integer, minimum: 0}
-        wal_bytes: {type: integer, minimum: 0}
-        disk_free_bytes: {type: integer, minimum: 0}
+        reusable_bytes: {type: integer, format: int64, minimum: 0, description: 'The part of `store_bytes` that is free for new jobs, but not for blobs or backups.'}
+        store_bytes: {type: integer, format: int64, minimum: 0}
+        wal_bytes: {type: integer, format: int64, minimum: 0}
+        disk_free_bytes: {type: integer, format: int64, minimum: 0}
         last_backup_at: {type: string, format: date-time, description: When the last complete backup of this node started; absent if there was none.}
-        max_input_bytes: {type: integer, minimum: 1, description: 'The limit on one input, file or output of a program job.'}
+        max_input_bytes: {type: integer, format: int64, minimum: 1, description: 'The limit on one input, file or output of a program job.'}
         writable: {type: boolean, description: 'False if the disk is full or nearly full, or the node cannot commit; submissions then return 507 or 503.'}
         write_problem: {type: string, minLength: 1, description: Why the node is not writable.}
-        alarms: {type: integer, minimum: 0, description: "Pairs of different values for one job, and `program_conflicts`; should be 0."}
+        alarms: {type: integer, format: int64, minimum: 0, description: "Pairs of different values for one job, and `program_conflicts`; should be 0."}
         cache: {$ref: '#/components/schemas/CacheStatus'}
         workers_list: {type: array, items: {$ref: '#/components/schemas/WorkerStatus'}, description: The hash workers of both nodes; empty for a client.}
         audit: {$ref: '#/components/schemas/AuditStatus'}
@@ -4384,13 +4358,13 @@ components:
       description: Job counts by state.
       required: [queued, leased, completed, failed, cancelled]
       properties:
-        queued: {type: integer}
-        leased: {type: integer, description: Leased to a worker.}
-        completed: {type: integer}
-        failed: {type: integer}
-        cancelled: {type: integer}
+        queued: {type: integer, format: int64}
+        leased: {type: integer, format: int64, description: Leased to a worker.}
+        completed: {type: integer, format: int64}
+        failed: {type: integer, format: int64}
+        cancelled: {type: integer, format: int64}
         at_least: {type: boolean, description: 'Counting hit a bound, so the counts are lower bounds.'}
-        unsubmitted: {type: integer, description: 'The part of `queued` that active runs have yet to submit. Lists do not show these.'}
+        unsubmitted: {type: integer, format: int64, description: 'The part of `queued` that active runs have yet to submit. Lists do not show these.'}
         growing: {type: boolean, description: 'An active run is still reading its inputs.'}
     JobContent:
       type: object
@@ -4398,7 +4372,7 @@ components:
       required: [bytes]
       properties:
         name: {type: string}
-        bytes: {type: integer}
+        bytes: {type: integer, format: int64}
         type: {type: string, description: Media type detected from the first bytes.}
         kept_until: {type: string, format: date-time, description: 'When the blob expires. The input of a completed job has it only if this node keeps that input.'}
     Run:
@@ -4406,14 +4380,14 @@ components:
       description: The jobs of one `workmanager run` command.
       required: [run, name, kinds, totals, output_bytes, started_at]
       properties:
-        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual without reporting progress.}
+        overdue: {type: integer, format: int64, minimum: 0, description: Leased jobs that have run far longer than usual without reporting progress.}
         run: {type: string, description: 'The full identifier, for use in filters.'}
         name: {type: string, description: The identifier without its `~` suffix.}
         template: {type: array, items: {type: string}, description: 'The command with its placeholders. A shared node infers it from two jobs, and writes `…` for other differences.'}
         owner: {type: string}
         kinds: {type: array, items: {type: string}}
         totals: {$ref: '#/components/schemas/Totals'}
-        output_bytes: {type: integer}
+        output_bytes: {type: integer, format: int64}
         started_at: {type: string, format: date-time}
         finished_at: {type: string, format: date-time, description: 'Set when no job is open.'}
         left_seconds: {type: number, description: Estimated time until all jobs finish.}
@@ -4423,11 +4397,11 @@ components:
           description: Progress from the heartbeats of the run's processes. Unlike `totals`, this excludes replaced jobs.
           required: [total, done, failed, slots]
           properties:
-            total: {type: integer, description: 'The number of inputs.'}
+            total: {type: integer, format: int64, description: 'The number of inputs.'}
             growing: {type: boolean, description: 'More inputs may follow.'}
-            done: {type: integer, description: 'Inputs that have a result.'}
-            failed: {type: integer, description: 'Inputs that failed or were cancelled.'}
-            slots: {type: integer, description: 'How many programs run at once.'}
+            done: {type: integer, format: int64, description: 'Inputs that have a result.'}
+            failed: {type: integer, format: int64, description: 'Inputs that failed or were cancelled.'}
+            slots: {type: integer, format: int64, description: 'How many programs run at once.'}
             host: {type: string, description: 'The machine of the `workmanager run` process.'}
             hosts: {type: array, items: {$ref: '#/components/schemas/HostSlots'}, description: 'The machines that have the slots.'}
     HostSlots:
@@ -4436,7 +4410,7 @@ components:
       required: [host, slots]
       properties:
         host: {type: string, maxLength: 100}
-        slots: {type: integer, minimum: 0}
+        slots: {type: integer, format: int64, minimum: 0}
     RunList:
       type: object
       description: Active runs, then the most recent.
@@ -4460,7 +4434,7 @@ components:
         error_key: {type: string, description: 'The error, with {} for the job''s name, # for IDs and long numbers, and ''…'' for quoted values. Of an error with 1,000 bytes or more, it omits the middle or the end.'}
         example_error: {type: string, description: The whole error of a recent job.}
         example: {type: string, description: The quoted values of a recent job.}
-        jobs: {type: integer, description: Number of jobs with this error.}
+        jobs: {type: integer, format: int64, description: Number of jobs with this error.}
         kinds: {type: array, items: {type: string}}
         workers: {type: array, items: {type: string}, description: Workers of the latest jobs.}
         first_at: {type: string, format: date-time, description: Time of the first failure.}
@@ -4491,39 +4465,39 @@ components:
             required: [name, slots]
             properties:
               name: {type: string, description: 'The host, or the worker if the host is unknown.'}
-              slots: {type: array, items: {type: integer}, description: 'The slot of each lane; 0 is unknown.'}
+              slots: {type: array, items: {type: integer, format: int64}, description: 'The slot of each lane; 0 is unknown.'}
         attempts:
           type: object
           description: The number of attempts in each state.
           required: [completed, running, failed, lost]
           properties:
-            completed: {type: integer}
-            running: {type: integer}
-            failed: {type: integer}
-            lost: {type: integer}
+            completed: {type: integer, format: int64}
+            running: {type: integer, format: int64}
+            failed: {type: integer, format: int64}
+            lost: {type: integer, format: int64}
         truncated: {type: boolean, description: The oldest jobs are omitted.}
         bars: {type: array, description: Sorted by `start`., items: {$ref: '#/components/schemas/TimelineBar'}}
         slowest: {type: array, description: The ten jobs with the longest attempts., items: {$ref: '#/components/schemas/TimelineBar'}}
         failures: {type: array, description: 'The last unsuccessful attempt of each job, failed jobs first.', items: {$ref: '#/components/schemas/TimelineBar'}}
-        more_failures: {type: integer, description: The number of jobs that `failures` omits.}
+        more_failures: {type: integer, format: int64, description: The number of jobs that `failures` omits.}
     TimelineBar:
       type: object
       description: An attempt, or with `count` several. The fields from `id` on then describe the longest.
       required: [host, lane, start, end, state, seconds]
       properties:
-        host: {type: integer, description: An index of `hosts`.}
-        lane: {type: integer, description: An index of the host's `slots`.}
+        host: {type: integer, format: int64, description: An index of `hosts`.}
+        lane: {type: integer, format: int64, description: An index of the host's `slots`.}
         start: {type: number, description: On the axis.}
         end: {type: number, description: On the axis.}
         state: {type: string, enum: [completed, running, failed, lost], description: An attempt is lost if its lease expired or was revoked.}
-        count: {type: integer, minimum: 2, description: The number of attempts.}
-        lanes: {type: integer, description: The number of lanes that the attempts span.}
+        count: {type: integer, format: int64, minimum: 2, description: The number of attempts.}
+        lanes: {type: integer, format: int64, description: The number of lanes that the attempts span.}
         load: {type: number, description: 'The part of the bar that the attempts fill, from 0 to 1.'}
         id: {type: string, description: The job.}
         name: {type: string}
         seconds: {type: number, description: The duration.}
         cpu_seconds: {type: number}
-        max_rss_bytes: {type: integer}
+        max_rss_bytes: {type: integer, format: int64}
         error: {type: string}
         retried: {type: boolean, description: 'The attempt was unsuccessful, but the job has not failed.'}
     KindFailure:
@@ -4532,7 +4506,7 @@ components:
       required: [kind, jobs, workers, first_at, last_at]
       properties:
         kind: {type: string}
-        jobs: {type: integer, description: Number of jobs with this error.}
+        jobs: {type: integer, format: int64, description: Number of jobs with this error.}
         example_error: {type: string, description: The whole error of a recent job.}
         example: {type: string, description: The quoted values of a recent job.}
         workers: {type: array, items: {type: string}, description: Workers of the latest jobs.}
@@ -4554,12 +4528,12 @@ components:
       description: The jobs visible to the caller, for one kind.
       required: [kind, totals, demand, workers, run_seconds]
       properties:
-        demand: {type: integer, minimum: 0, description: 'The number to scale workers on: the leased jobs plus the due ones that no group holds, as far as a pause and `limit` allow.'}
-        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than usual without reporting progress.}
-        retrying: {type: integer, minimum: 0, description: 'The delayed jobs that wait for a retry. At most 20,000 of all kinds are counted.'}
-        failed_attempts: {type: integer, minimum: 0, description: The failed attempts of the retrying jobs.}
-        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry, the end of a snooze or their group.'}
-        unserved: {type: integer, minimum: 0, description: Due jobs that no present worker may lease.}
+        demand: {type: integer, format: int64, minimum: 0, description: 'The number to scale workers on: the leased jobs plus the due ones that no group holds, as far as a pause and `limit` allow.'}
+        overdue: {type: integer, format: int64, minimum: 0, description: Leased jobs that have run far longer than usual without reporting progress.}
+        retrying: {type: integer, format: int64, minimum: 0, description: 'The delayed jobs that wait for a retry. At most 20,000 of all kinds are counted.'}
+        failed_attempts: {type: integer, format: int64, minimum: 0, description: The failed attempts of the retrying jobs.}
+        delayed: {type: integer, format: int64, minimum: 0, description: 'Queued jobs that wait for their start, a retry, the end of a snooze or their group.'}
+        unserved: {type: integer, format: int64, minimum: 0, description: Due jobs that no present worker may lease.}
         limit: {$ref: '#/components/schemas/KindLimit'}
         kind: {type: string}
         program: {type: string, description: The NAME@VERSION registered for this kind.}
@@ -4575,7 +4549,7 @@ components:
       required: [kinds, more]
       properties:
         kinds: {type: array, items: {$ref: '#/components/schemas/KindJobs'}}
-        retrying: {type: integer, minimum: 0, description: 'The jobs that wait for a retry, including those of kinds that are not listed.'}
+        retrying: {type: integer, format: int64, minimum: 0, description: 'The jobs that wait for a retry, including those of kinds that are not listed.'}
         more: {type: boolean, description: 'There are more than `limit`.'}
         at_least: {type: boolean, description: The counts are lower bounds.}
         filters: {type: array, items: {type: string}, description: 'The sorted names of the filters that the node applied; absent if there are none.'}
@@ -4602,7 +4576,7 @@ components:
         do: {type: string, enum: [retry, cancel, purge, reschedule]}
         ids: {type: array, items: {type: string}, description: 'The jobs, unless there is a `filter`.'}
         filter: {$ref: '#/components/schemas/JobFilter'}
-        expect: {type: integer, description: Reject the action if more jobs match.}
+        expect: {type: integer, format: int64, description: Reject the action if more jobs match.}
         dry_run: {type: boolean, description: 'Only count the jobs that match, and those that would change.'}
         delay: {type: string, description: 'For `reschedule`: start this long from now, such as `10m`. The default is now. An empty value is refused.'}
         run_at: {type: string, description: 'For `reschedule`: start at this RFC 3339 time, instead of after `delay`. An empty value is refused.'}
@@ -4613,15 +4587,15 @@ components:
       properties:
         id: {type: string, description: 'For `GET /v1/actions/{action}`.'}
         do: {type: string, enum: [retry, cancel, purge, reschedule]}
-        jobs: {type: integer, description: Number of matching jobs.}
-        changed: {type: integer, description: Jobs changed so far.}
-        skipped: {type: integer, description: Jobs skipped because of their state.}
+        jobs: {type: integer, format: int64, description: Number of matching jobs.}
+        changed: {type: integer, format: int64, description: Jobs changed so far.}
+        skipped: {type: integer, format: int64, description: Jobs skipped because of their state.}
         why: {type: string, description: 'Why the first skipped job was skipped.'}
         ended: {type: boolean, description: 'No more jobs will be changed.'}
         error: {type: string, description: The error that stopped the action early.}
-        runs: {type: integer, description: Active runs stopped. A cancel or purge without a state stops each run that the filter covers completely.}
-        unsubmitted: {type: integer, description: Inputs of the stopped runs that were not submitted yet.}
-        would_change: {type: integer, description: 'In a dry run, how many of the matching jobs the action would change. A retry examines at most 10,000 jobs and counts the rest as changing, so with more jobs this is an upper bound.'}
+        runs: {type: integer, format: int64, description: Active runs stopped. A cancel or purge without a state stops each run that the filter covers completely.}
+        unsubmitted: {type: integer, format: int64, description: Inputs of the stopped runs that were not submitted yet.}
+        would_change: {type: integer, format: int64, description: 'In a dry run, how many of the matching jobs the action would change. A retry examines at most 10,000 jobs and counts the rest as changing, so with more jobs this is an upper bound.'}
         filters: {type: array, items: {type: string}, description: 'The sorted names of the filters that the node applied; absent if there are none.'}
     RunHeartbeat:
       type: object
@@ -4634,16 +4608,16 @@ components:
         kind: {type: string, description: 'The kind of its jobs.'}
         label: {type: string, maxLength: 255, description: 'The label of its jobs.'}
         worker: {type: string, maxLength: 100, description: 'The name in its leases.'}
-        slots: {type: integer, minimum: 0, description: Maximum number of concurrent programs.}
+        slots: {type: integer, format: int64, minimum: 0, description: Maximum number of concurrent programs.}
         host: {type: string, maxLength: 100, description: 'The machine of the process.'}
         hosts: {type: array, maxItems: 256, items: {$ref: '#/components/schemas/HostSlots'}, description: 'The machines that have the slots.'}
         program: {type: string, maxLength: 4096, description: 'The program as the user typed it.'}
         stdin: {type: string, enum: [file, line], description: 'The source of stdin, as in `Job`.'}
         dir: {type: string, maxLength: 4096, description: 'The directory of the run.'}
-        total: {type: integer, minimum: 0, description: 'The number of inputs.'}
+        total: {type: integer, format: int64, minimum: 0, description: 'The number of inputs.'}
         growing: {type: boolean, description: 'More inputs may follow.'}
-        done: {type: integer, minimum: 0, description: 'Inputs that have a result.'}
-        failed: {type: integer, minimum: 0, description: 'Inputs that failed or were cancelled.'}
+        done: {type: integer, format: int64, minimum: 0, description: 'Inputs that have a result.'}
+        failed: {type: integer, format: int64, minimum: 0, description: 'Inputs that failed or were cancelled.'}
         running:
           type: array
           maxItems: 16000
@@ -4655,7 +4629,7 @@ components:
               id: {type: string, description: 'The job.'}
               seconds: {type: number, description: 'Since the program started.'}
               host: {type: string, description: 'Where the program runs.'}
-              slot: {type: integer, description: 'On the host, from 1.'}
+              slot: {type: integer, format: int64, description: 'On the host, from 1.'}
         ended: {type: boolean, description: 'This is the last heartbeat.'}
     RunControl:
       type: object
@@ -4664,7 +4638,7 @@ components:
       properties:
         cancelled: {type: boolean, description: 'The run was cancelled while this process was active.'}
         paused: {type: boolean, description: 'The queue or the kind is paused.'}
-        cancelled_jobs: {type: integer, description: 'The number of cancelled jobs in the run.'}
+        cancelled_jobs: {type: integer, format: int64, description: 'The number of cancelled jobs in the run.'}
         logs: {$ref: '#/components/schemas/LogRequest'}
     JobLogs:
       type: object
@@ -4685,8 +4659,8 @@ components:
       description: 'A range of stdout or stderr.'
       required: [offset]
       properties:
-        offset: {type: integer, minimum: 0, maximum: 9007199254740992, description: 'The position of data in the stream.'}
-        missing: {type: integer, minimum: 0, maximum: 9007199254740992, description: 'The number of requested bytes before offset that are no longer available.'}
+        offset: {type: integer, format: int64, minimum: 0, maximum: 9007199254740992, description: 'The position of data in the stream.'}
+        missing: {type: integer, format: int64, minimum: 0, maximum: 9007199254740992, description: 'The number of requested bytes before offset that are no longer available.'}
         data: {type: string, contentEncoding: base64, description: 'At most 1 MiB.'}
         note: {type: string, description: 'Why the stream is absent or incomplete.'}
     LogRequest:
@@ -4703,7 +4677,7 @@ components:
       properties:
         id: {$ref: '#/components/schemas/ID'}
         worker: {type: string, maxLength: 100, description: 'The name in the lease.'}
-        sequence: {type: integer, minimum: 1, description: 'Identifies the attempt, and increases with each program that the process starts.'}
+        sequence: {type: integer, format: int64, minimum: 1, description: 'Identifies the attempt, and increases with each program that the process starts.'}
         stdout: {$ref: '#/components/schemas/LogChunk'}
         stderr: {$ref: '#/components/schemas/LogChunk'}
         ended: {type: boolean, description: 'The chunks reach the end of the attempt.'}
@@ -4758,8 +4732,8 @@ components:
       required: [watched, stdout, stderr]
       properties:
         watched: {type: boolean, description: 'False if the node has no use for the log.'}
-        stdout: {type: integer, description: 'The offset at which the next upload of stdout must begin.'}
-        stderr: {type: integer, description: 'The same for stderr.'}
+        stdout: {type: integer, format: int64, description: 'The offset at which the next upload of stdout must begin.'}
+        stderr: {type: integer, format: int64, description: 'The same for stderr.'}
     EndedQuery:
       type: object
       description: 'The body of POST /v1/runs/ended.'
@@ -4769,7 +4743,7 @@ components:
         ids: {type: array, maxItems: 1000, items: {type: string}, description: 'The jobs to read, instead of following a cursor.'}
         after: {type: string, maxLength: 200, description: 'The cursor of the previous response. Without it, following begins now.'}
         except_worker: {type: string, maxLength: 100, description: 'Leave out the jobs whose last attempt was by this worker.'}
-        max_output_bytes: {type: integer, minimum: 0, maximum: 65536, description: 'The size of the largest output to include.'}
+        max_output_bytes: {type: integer, format: int64, minimum: 0, maximum: 65536, description: 'The size of the largest output to include.'}
         kind: {type: string, description: 'Count the queued jobs of this kind.'}
     EndedJobs:
       type: object
@@ -4778,7 +4752,7 @@ components:
       properties:
         jobs: {type: array, items: {$ref: '#/components/schemas/EndedJob'}, description: 'Completed, failed and cancelled jobs.'}
         cursor: {type: string, description: 'The value of after for the next request.'}
-        queued: {type: integer, description: 'The number of your jobs of the kind that wait for a worker, up to 1,000.'}
+        queued: {type: integer, format: int64, description: 'The number of your jobs of the kind that wait for a worker, up to 1,000.'}
     EndedJob:
       type: object
       description: 'An ended job with its streams.'
@@ -4824,16 +4798,16 @@ components:
               path: {type: string}
               sha512: {type: string}
               executable: {type: boolean}
-        cores: {type: integer, description: Minimum cores per job.}
-        memory: {type: integer, description: Minimum bytes of memory per job.}
+        cores: {type: integer, format: int64, description: Minimum cores per job.}
+        memory: {type: integer, format: int64, description: Minimum bytes of memory per job.}
         timeout: {type: number, description: 'Time limit per attempt, in seconds.'}
         arch: {type: string, description: 'The required architecture, such as amd64; any if omitted.'}
         expect: {type: number, description: 'Expected duration in seconds, used to size the fleet until an attempt has finished; 10 if omitted.'}
         serves: {type: array, maxItems: 64, items: {type: string}, description: 'The kinds of a handler program''s handlers.'}
         as: {type: string, description: 'The client whose jobs the handlers get, and as which they act.'}
-        slots: {type: integer, maximum: 1024, description: 'Concurrent jobs per worker; one per core if omitted.'}
-        per_process: {type: integer, maximum: 1024, description: 'Concurrent jobs per handler process; 1 if omitted.'}
-        max_rss: {type: integer, description: 'Bytes of memory beyond which a handler process is replaced.'}
+        slots: {type: integer, format: int64, maximum: 1024, description: 'Concurrent jobs per worker; one per core if omitted.'}
+        per_process: {type: integer, format: int64, maximum: 1024, description: 'Concurrent jobs per handler process; 1 if omitted.'}
+        max_rss: {type: integer, format: int64, description: 'Bytes of memory beyond which a handler process is replaced.'}
     Program:
       type: object
       description: One registered version. Clients do not see `id`, `command`, `files` and `added_by`, nor the handler programs of others.
@@ -4844,7 +4818,7 @@ components:
         name: {type: string}
         version: {type: string}
         default: {type: boolean, description: Used by jobs that name no version.}
-        bytes: {type: integer, description: Total size of the files.}
+        bytes: {type: integer, format: int64, description: Total size of the files.}
         command: {type: array, items: {type: string}, description: 'The program (one of `files`, or installed on the workers) and its fixed arguments. The job''s arguments are appended.'}
         files:
           type: array
@@ -4855,8 +4829,8 @@ components:
               path: {type: string}
               sha512: {type: string}
               executable: {type: boolean}
-        cores: {type: integer, description: Minimum cores per job.}
-        memory: {type: integer, description: Minimum bytes of memory per job.}
+        cores: {type: integer, format: int64, description: Minimum cores per job.}
+        memory: {type: integer, format: int64, description: Minimum bytes of memory per job.}
         timeout: {type: number, description: 'Time limit per attempt, in seconds.'}
         arch: {type: string, description: 'The required architecture, such as amd64; any if omitted.'}
         expect: {type: number, description: 'Expected duration in seconds, used to size the fleet until an attempt has finished; 10 if omitted.'}
@@ -4864,9 +4838,9 @@ components:
         added_by: {type: string}
         serves: {type: array, maxItems: 64, items: {type: string}, description: 'The kinds of a handler program''s handlers.'}
         as: {type: string, description: 'The client whose jobs the handlers get, and as which they act.'}
-        slots: {type: integer, maximum: 1024, description: 'Concurrent jobs per worker; one per core if omitted.'}
-        per_process: {type: integer, maximum: 1024, description: 'Concurrent jobs per handler process; 1 if omitted.'}
-        max_rss: {type: integer, description: 'Bytes of memory beyond which a handler process is replaced.'}
+        slots: {type: integer, format: int64, maximum: 1024, description: 'Concurrent jobs per worker; one per core if omitted.'}
+        per_process: {type: integer, format: int64, maximum: 1024, description: 'Concurrent jobs per handler process; 1 if omitted.'}
+        max_rss: {type: integer, format: int64, description: 'Bytes of memory beyond which a handler process is replaced.'}
         problem: {type: string, description: 'Why the fleet cannot run the newest version of a handler program.'}
     HandlerReport:
       type: object
@@ -4913,21 +4887,21 @@ components:
       description: Job and worker counts for one kind.
       required: [kind, queued, leased, completed, failed, cancelled, demand, workers]
       properties:
-        demand: {type: integer, minimum: 0, description: 'The number to scale workers on: the leased jobs plus the due ones that no group holds, as far as a pause and `limit` allow.'}
+        demand: {type: integer, format: int64, minimum: 0, description: 'The number to scale workers on: the leased jobs plus the due ones that no group holds, as far as a pause and `limit` allow.'}
         program: {type: string, description: The NAME@VERSION registered for this kind.}
         kind: {$ref: '#/components/schemas/Kind'}
-        queued: {type: integer, minimum: 0, description: Includes `delayed`.}
-        leased: {type: integer, minimum: 0}
-        completed: {type: integer, minimum: 0}
-        failed: {type: integer, minimum: 0}
-        cancelled: {type: integer, minimum: 0}
-        workers: {type: integer, minimum: 0, description: Workers that requested this kind in the last minute and may lease a waiting job.}
+        queued: {type: integer, format: int64, minimum: 0, description: Includes `delayed`.}
+        leased: {type: integer, format: int64, minimum: 0}
+        completed: {type: integer, format: int64, minimum: 0}
+        failed: {type: integer, format: int64, minimum: 0}
+        cancelled: {type: integer, format: int64, minimum: 0}
+        workers: {type: integer, format: int64, minimum: 0, description: Workers that requested this kind in the last minute and may lease a waiting job.}
         run_seconds: {type: number, minimum: 0, description: Mean duration of the latest attempts.}
         left_seconds: {type: number, minimum: 0, description: 'Estimated time until the due jobs finish, if known.'}
         growing: {type: boolean, description: 'An active run is still reading its inputs.'}
-        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry, the end of a snooze or their group.'}
-        unserved: {type: integer, minimum: 0, description: Due jobs that no present worker may lease.}
-        overdue: {type: integer, minimum: 0, description: Leased jobs that have run far longer than `run_seconds` without reporting progress.}
+        delayed: {type: integer, format: int64, minimum: 0, description: 'Queued jobs that wait for their start, a retry, the end of a snooze or their group.'}
+        unserved: {type: integer, format: int64, minimum: 0, description: Due jobs that no present worker may lease.}
+        overdue: {type: integer, format: int64, minimum: 0, description: Leased jobs that have run far longer than `run_seconds` without reporting progress.}
         worker_names: {type: array, items: {type: string}, description: The names of the workers; some may be omitted.}
         limit: {$ref: '#/components/schemas/KindLimit'}
         at_limit: {type: boolean, description: 'The due jobs wait for `limit`, so more workers would not help.'}
@@ -4944,7 +4918,7 @@ components:
       description: The due jobs that have no worker, and for which one cause keeps the fleet from launching any.
       required: [jobs, cause, advice]
       properties:
-        jobs: {type: integer, minimum: 1}
+        jobs: {type: integer, format: int64, minimum: 1}
         cause: {type: string, description: 'As text: a blocked version, or after five minutes the hourly limit, the budget or an unknown price.'}
         program: {type: string, description: 'For operators: the blocked `NAME@VERSION`.'}
         advice: {type: string, description: What to do.}
@@ -4954,7 +4928,7 @@ components:
       required: [cause, workers]
       properties:
         cause: {type: string, description: 'The sysctl that forbids user namespaces, or `other`.'}
-        workers: {type: integer, minimum: 0, description: Currently connected to either node.}
+        workers: {type: integer, format: int64, minimum: 0, description: Currently connected to either node.}
         fleet: {type: boolean, description: 'Applies to this node''s `--fleet process`, even while it has no workers.'}
     KindTotals:
       type: object
@@ -4962,57 +4936,57 @@ components:
       required: [jobs, unserved]
       properties:
         jobs: {$ref: '#/components/schemas/Totals'}
-        workers: {type: integer, minimum: 0, description: Program workers not included in `Workers`.}
-        program_workers: {type: integer, minimum: 0, description: All program workers of both nodes.}
+        workers: {type: integer, format: int64, minimum: 0, description: Program workers not included in `Workers`.}
+        program_workers: {type: integer, format: int64, minimum: 0, description: All program workers of both nodes.}
         rate_completed: {type: number, minimum: 0, description: 'Jobs per second, over about 5 s.'}
-        unserved: {type: integer, minimum: 0, description: 'Due program jobs that no present worker may lease, unless their kind is paused.'}
-        delayed: {type: integer, minimum: 0, description: 'Queued jobs that wait for their start, a retry, the end of a snooze or their group.'}
+        unserved: {type: integer, format: int64, minimum: 0, description: 'Due program jobs that no present worker may lease, unless their kind is paused.'}
+        delayed: {type: integer, format: int64, minimum: 0, description: 'Queued jobs that wait for their start, a retry, the end of a snooze or their group.'}
         unserved_since: {type: string, format: date-time, description: Since when `unserved` has been above 0 at this node.}
-        refused_outputs: {type: integer, minimum: 0, description: Open jobs whose output this node rejected for lack of space.}
-        set_aside: {type: integer, minimum: 0, description: Workers that this node avoids because jobs that fail on them succeed elsewhere.}
+        refused_outputs: {type: integer, format: int64, minimum: 0, description: Open jobs whose output this node rejected for lack of space.}
+        set_aside: {type: integer, format: int64, minimum: 0, description: Workers that this node avoids because jobs that fail on them succeed elsewhere.}
     ContentStatus:
       type: object
       description: 'Disk usage of blobs: program jobs'' inputs, outputs and files.'
       required: [bytes, max_bytes]
       properties:
-        bytes: {type: integer, minimum: 0}
-        max_bytes: {type: integer, minimum: 0, description: The limit set by --max-content-bytes.}
-        damaged: {type: integer, minimum: 0, description: Inputs and outputs found damaged or missing on this disk since the node started.}
-        lost_jobs: {type: integer, minimum: 0, description: Jobs that lost an input or output because no intact copy was left; should be 0.}
+        bytes: {type: integer, format: int64, minimum: 0}
+        max_bytes: {type: integer, format: int64, minimum: 0, description: The limit set by --max-content-bytes.}
+        damaged: {type: integer, format: int64, minimum: 0, description: Inputs and outputs found damaged or missing on this disk since the node started.}
+        lost_jobs: {type: integer, format: int64, minimum: 0, description: Jobs that lost an input or output because no intact copy was left; should be 0.}
         last_loss: {type: string, description: 'The latest of these jobs, and the reason.'}
     ClientsStatus:
       type: object
       description: Clients' open jobs at both nodes, and the limit. No client is named.
       required: [max_open_jobs, most_open_jobs, with_open_jobs, refused_jobs]
       properties:
-        max_open_jobs: {type: integer, minimum: 0, description: 'The limit on open jobs per client, 0 for none. Submissions above the limit return 429.'}
-        own_open_jobs: {type: integer, minimum: 0, description: The calling client's open jobs; absent for an operator.}
-        most_open_jobs: {type: integer, minimum: 0, description: The highest number of open jobs of any client.}
-        with_open_jobs: {type: integer, minimum: 0, description: Number of clients with open jobs.}
-        refused_jobs: {type: integer, minimum: 0, description: Jobs rejected by the limit since this node started.}
+        max_open_jobs: {type: integer, format: int64, minimum: 0, description: 'The limit on open jobs per client, 0 for none. Submissions above the limit return 429.'}
+        own_open_jobs: {type: integer, format: int64, minimum: 0, description: The calling client's open jobs; absent for an operator.}
+        most_open_jobs: {type: integer, format: int64, minimum: 0, description: The highest number of open jobs of any client.}
+        with_open_jobs: {type: integer, format: int64, minimum: 0, description: Number of clients with open jobs.}
+        refused_jobs: {type: integer, format: int64, minimum: 0, description: Jobs rejected by the limit since this node started.}
     SinceStart:
       type: object
       description: Counted by this node since its start.
       required: [enqueued, completed, iterations, leases_lost, leases_stalled, program_leases_lost, refused, commits]
       properties:
-        enqueued: {type: integer, minimum: 0, description: Jobs submitted here.}
-        completed: {type: integer, minimum: 0, description: Jobs that completed here.}
+        enqueued: {type: integer, format: int64, minimum: 0, description: Jobs submitted here.}
+        completed: {type: integer, format: int64, minimum: 0, description: Jobs that completed here.}
         iterations: {type: number, minimum: 0, description: Computed by workers of this node.}
-        leases_lost: {type: integer, minimum: 0, description: Leases that expired because their worker stopped reporting.}
-        leases_stalled: {type: integer, minimum: 0, description: Leases that ended because their worker renewed them without progress.}
-        program_leases_lost: {type: integer, minimum: 0, description: Leases of program jobs that expired because their worker stopped renewing them.}
+        leases_lost: {type: integer, format: int64, minimum: 0, description: Leases that expired because their worker stopped reporting.}
+        leases_stalled: {type: integer, format: int64, minimum: 0, description: Leases that ended because their worker renewed them without progress.}
+        program_leases_lost: {type: integer, format: int64, minimum: 0, description: Leases of program jobs that expired because their worker stopped renewing them.}
         refused:
           type: object
           description: Error responses, by code.
-          additionalProperties: {type: integer, minimum: 1}
+          additionalProperties: {type: integer, format: int64, minimum: 1}
         commits: {$ref: '#/components/schemas/CommitStatus'}
     CommitStatus:
       type: object
       description: Durations of store transactions, including the wait for the disk.
       required: [count, rows, seconds, buckets]
       properties:
-        count: {type: integer, minimum: 0}
-        rows: {type: integer, minimum: 0, description: Rows changed.}
+        count: {type: integer, format: int64, minimum: 0}
+        rows: {type: integer, format: int64, minimum: 0, description: Rows changed.}
         seconds: {type: number, minimum: 0, description: Total duration.}
         buckets:
           type: array
@@ -5023,7 +4997,7 @@ components:
             required: [seconds, count]
             properties:
               seconds: {type: number, exclusiveMinimum: 0}
-              count: {type: integer, minimum: 0}
+              count: {type: integer, format: int64, minimum: 0}
     EnrolReply:
       type: object
       required: [name, credential, expires_at, ttl_seconds]
@@ -5038,9 +5012,9 @@ components:
       required: [expires_at, days_left, ca_expires_at, ca_days_left]
       properties:
         expires_at: {type: string, format: date-time, description: The node's certificate.}
-        days_left: {type: integer, description: 'Whole days, negative after the expiry.'}
+        days_left: {type: integer, format: int64, description: 'Whole days, negative after the expiry.'}
         ca_expires_at: {type: string, format: date-time, description: The pair's certificate authority.}
-        ca_days_left: {type: integer}
+        ca_days_left: {type: integer, format: int64}
         api_expires_at: {type: string, format: date-time, description: 'The certificate of `--api-cert`, if there is one.'}
     AuditStatus:
       type: object
@@ -5048,14 +5022,14 @@ components:
       required: [rate, checked, wrong, settled, skipped, disputed, doubted, samples, running, quarantined, alarms]
       properties:
         rate: {type: number, minimum: 0, maximum: 1, description: The fraction of iterations that is recomputed; 0 if disabled.}
-        checked: {type: integer, minimum: 0, description: Reports and jobs recomputed.}
-        wrong: {type: integer, minimum: 0, description: Checks that found a wrong value; should be 0.}
-        settled: {type: integer, minimum: 0, description: 'Jobs with two values, decided by recomputing.'}
-        skipped: {type: integer, minimum: 0, description: 'Selected but not checked, because too many were waiting.'}
-        disputed: {type: integer, minimum: 0, description: Jobs with two values that wait to be recomputed.}
-        doubted: {type: integer, minimum: 0, description: Results waiting to be recomputed because their worker was wrong on another job.}
-        samples: {type: integer, minimum: 0, description: Reports that wait to be checked.}
-        running: {type: integer, minimum: 0}
+        checked: {type: integer, format: int64, minimum: 0, description: Reports and jobs recomputed.}
+        wrong: {type: integer, format: int64, minimum: 0, description: Checks that found a wrong value; should be 0.}
+        settled: {type: integer, format: int64, minimum: 0, description: 'Jobs with two values, decided by recomputing.'}
+        skipped: {type: integer, format: int64, minimum: 0, description: 'Selected but not checked, because too many were waiting.'}
+        disputed: {type: integer, format: int64, minimum: 0, description: Jobs with two values that wait to be recomputed.}
+        doubted: {type: integer, format: int64, minimum: 0, description: Results waiting to be recomputed because their worker was wrong on another job.}
+        samples: {type: integer, format: int64, minimum: 0, description: Reports that wait to be checked.}
+        running: {type: integer, format: int64, minimum: 0}
         quarantined:
           type: array
           maxItems: 100
@@ -5078,7 +5052,7 @@ components:
         node: {type: string, minLength: 1, description: The node that detected the fault or received the command.}
         by: {type: string, minLength: 1, description: The operator; absent for an automatic quarantine.}
         id: {type: string, minLength: 1, description: The job with the wrong value.}
-        done: {type: integer, minimum: 1, description: The iteration with the wrong value.}
+        done: {type: integer, format: int64, minimum: 1, description: The iteration with the wrong value.}
         said: {type: string, minLength: 16, maxLength: 16, description: 'Fingerprint of the reported value: the first 8 bytes of its SHA-256.'}
         right: {type: string, minLength: 16, maxLength: 16, description: Fingerprint of the recomputed value.}
     QuarantineList:
@@ -5116,20 +5090,20 @@ components:
         gone: {type: boolean, description: 'The peer is considered dead, and this node takes over its jobs.'}
         heard_at: {type: string, format: date-time, description: When the peer's last message arrived.}
         heard: {type: boolean, description: '`waiting`, `leased` and `workers` are current numbers reported by the peer. If false, they come from this node''s replica, with all the peer''s jobs counted as waiting.'}
-        waiting: {type: integer, minimum: 0, description: Waiting jobs whose home is the peer; part of `Jobs`.}
-        leased: {type: integer, minimum: 0}
-        workers: {type: integer, minimum: 0, description: 'Part of `Workers`.'}
-        under_replicated: {type: integer, minimum: 0, description: Upper bound on the rows the peer is missing.}
+        waiting: {type: integer, format: int64, minimum: 0, description: Waiting jobs whose home is the peer; part of `Jobs`.}
+        leased: {type: integer, format: int64, minimum: 0}
+        workers: {type: integer, format: int64, minimum: 0, description: 'Part of `Workers`.'}
+        under_replicated: {type: integer, format: int64, minimum: 0, description: Upper bound on the rows the peer is missing.}
         lag_seconds: {type: number, minimum: 0, description: 'Age of the oldest such row, capped at 20 s.'}
-        behind: {type: integer, minimum: 0, description: Upper bound on the rows this node is missing.}
+        behind: {type: integer, format: int64, minimum: 0, description: Upper bound on the rows this node is missing.}
         behind_seconds: {type: number, minimum: 0, description: 'Age of the oldest such row, capped at 20 s.'}
         refilling: {type: boolean, description: 'This node is reading all rows again, after the loss of its disk.'}
         complete: {type: boolean, description: This node has read all rows of the peer since its start.}
         peer_complete: {type: boolean, description: The peer has read all rows of this node since its start.}
-        arriving: {type: integer, description: Jobs whose input or output has not been replicated from the peer yet.}
+        arriving: {type: integer, format: int64, description: Jobs whose input or output has not been replicated from the peer yet.}
         arriving_seconds: {type: number, description: How long the oldest such job has waited.}
         arriving_error: {type: string, description: Why the last transfer failed.}
-        peer_arriving: {type: integer, description: Jobs whose input or output has not been replicated to the peer yet.}
+        peer_arriving: {type: integer, format: int64, description: Jobs whose input or output has not been replicated to the peer yet.}
         peer_arriving_seconds: {type: number, description: How long the oldest such job has waited.}
         clock_skew_seconds: {type: number, description: The peer's clock minus this node's. Skew affects only display and retention.}
         in_step:
@@ -5149,43 +5123,43 @@ components:
       properties:
         at: {type: string, format: date-time, description: When the last round ended; absent before the first.}
         took_seconds: {type: number, minimum: 0, description: Duration of the last round.}
-        rows: {type: integer, minimum: 0, description: Compared by the last round.}
+        rows: {type: integer, format: int64, minimum: 0, description: Compared by the last round.}
         running: {type: boolean}
         error: {type: string, minLength: 1, description: Why the last round failed.}
-        ranges: {type: integer, minimum: 0, description: Compared since the start.}
-        differed: {type: integer, minimum: 0, description: Ranges that differed.}
-        repaired: {type: integer, minimum: 0, description: Rows repaired.}
-        alarms: {type: integer, minimum: 0, description: "Rows that were damaged, or differ again after their repair; should be 0."}
+        ranges: {type: integer, format: int64, minimum: 0, description: Compared since the start.}
+        differed: {type: integer, format: int64, minimum: 0, description: Ranges that differed.}
+        repaired: {type: integer, format: int64, minimum: 0, description: Rows repaired.}
+        alarms: {type: integer, format: int64, minimum: 0, description: "Rows that were damaged, or differ again after their repair; should be 0."}
     PeerCounters:
       type: object
       description: Counted since the start.
       required: [rows_in, rows_out, copies_in, copies_out, copies_dropped, ack_timeouts, refusals, bad_frames, strangers, resets, floor_rounds, stolen, taken_over, conflicts]
       properties:
-        rows_in: {type: integer, minimum: 0, description: Rows received through the feed.}
-        rows_out: {type: integer, minimum: 0}
-        copies_in: {type: integer, minimum: 0, description: 'Rows received through gossip, best effort.'}
-        copies_out: {type: integer, minimum: 0}
-        copies_dropped: {type: integer, minimum: 0}
-        ack_timeouts: {type: integer, minimum: 0, description: Writes that were `local` because the peer did not confirm in time.}
-        refusals: {type: integer, minimum: 0, description: Times that one node rejected the other as its peer.}
-        bad_frames: {type: integer, minimum: 0}
-        strangers: {type: integer, minimum: 0, description: Nodes rejected by gossip.}
-        resets: {type: integer, minimum: 0, description: Times the peer's feed had to be read again.}
-        floor_rounds: {type: integer, minimum: 0}
-        stolen: {type: integer, minimum: 0, description: Jobs transferred from the live peer to this node.}
-        taken_over: {type: integer, minimum: 0, description: Jobs of a dead peer that this node took over.}
-        conflicts: {type: integer, minimum: 0, description: Idempotency keys used for different work at the two nodes while they were disconnected.}
+        rows_in: {type: integer, format: int64, minimum: 0, description: Rows received through the feed.}
+        rows_out: {type: integer, format: int64, minimum: 0}
+        copies_in: {type: integer, format: int64, minimum: 0, description: 'Rows received through gossip, best effort.'}
+        copies_out: {type: integer, format: int64, minimum: 0}
+        copies_dropped: {type: integer, format: int64, minimum: 0}
+        ack_timeouts: {type: integer, format: int64, minimum: 0, description: Writes that were `local` because the peer did not confirm in time.}
+        refusals: {type: integer, format: int64, minimum: 0, description: Times that one node rejected the other as its peer.}
+        bad_frames: {type: integer, format: int64, minimum: 0}
+        strangers: {type: integer, format: int64, minimum: 0, description: Nodes rejected by gossip.}
+        resets: {type: integer, format: int64, minimum: 0, description: Times the peer's feed had to be read again.}
+        floor_rounds: {type: integer, format: int64, minimum: 0}
+        stolen: {type: integer, format: int64, minimum: 0, description: Jobs transferred from the live peer to this node.}
+        taken_over: {type: integer, format: int64, minimum: 0, description: Jobs of a dead peer that this node took over.}
+        conflicts: {type: integer, format: int64, minimum: 0, description: Idempotency keys used for different work at the two nodes while they were disconnected.}
     CacheStatus:
       type: object
       description: The result cache, which immediately completes a hash job that was computed before.
       required: [enabled, entries, max, hits, misses]
       properties:
         enabled: {type: boolean}
-        entries: {type: integer, minimum: 0}
-        max: {type: integer, minimum: 0}
-        hits: {type: integer, minimum: 0}
-        misses: {type: integer, minimum: 0}
-        resumed: {type: integer, minimum: 0, description: Longer jobs with the same data that continued from a cached result.}
+        entries: {type: integer, format: int64, minimum: 0}
+        max: {type: integer, format: int64, minimum: 0}
+        hits: {type: integer, format: int64, minimum: 0}
+        misses: {type: integer, format: int64, minimum: 0}
+        resumed: {type: integer, format: int64, minimum: 0, description: Longer jobs with the same data that continued from a cached result.}
     WorkerStatus:
       type: object
       required: [name, cores, leases, rate, seen_at]
@@ -5193,9 +5167,9 @@ components:
         name: {type: string, minLength: 1}
         instance: {type: string, minLength: 1, description: 'Distinguishes processes of one name; absent for the worker inside the node.'}
         node: {type: string, minLength: 1, description: 'The node that knows the worker; absent if both do.'}
-        cores: {type: integer, minimum: 1, description: Cores in use.}
-        lanes: {type: integer, minimum: 1, description: Chains that each core advances together.}
-        leases: {type: integer, minimum: 0, description: Jobs leased.}
+        cores: {type: integer, format: int64, minimum: 1, description: Cores in use.}
+        lanes: {type: integer, format: int64, minimum: 1, description: Chains that each core advances together.}
+        leases: {type: integer, format: int64, minimum: 0, description: Jobs leased.}
         rate: {type: number, minimum: 0, description: 'Iterations per second, as measured; 0 if unknown.'}
         kernel: {type: string, minLength: 1, description: The SHA-512 kernel used when all lanes are full.}
         version: {type: string, minLength: 1, description: The worker's version.}
@@ -5208,8 +5182,8 @@ components:
       properties:
         name: {type: string, minLength: 1, maxLength: 63}
         instance: {type: string, minLength: 1, maxLength: 64, description: 'A random ID of this process.'}
-        cores: {type: integer, minimum: 1, maximum: 4096}
-        lanes: {type: integer, minimum: 0, maximum: 1024}
+        cores: {type: integer, format: int64, minimum: 1, maximum: 4096}
+        lanes: {type: integer, format: int64, minimum: 0, maximum: 1024}
         rate: {type: number, minimum: 0, maximum: 1.0e+15, description: Iterations per second over all cores.}
         kernel: {type: string, maxLength: 64}
         version: {type: string, maxLength: 64}
@@ -5219,8 +5193,8 @@ components:
       additionalProperties: false
       properties:
         worker: {$ref: '#/components/schemas/Worker'}
-        jobs: {type: integer, minimum: 1, maximum: 16384, description: Maximum number of leases.}
-        iterations: {type: integer, minimum: 1, description: Maximum total iterations; a single job may exceed this.}
+        jobs: {type: integer, format: int64, minimum: 1, maximum: 16384, description: Maximum number of leases.}
+        iterations: {type: integer, format: int64, minimum: 1, description: Maximum total iterations; a single job may exceed this.}
         wait: {type: number, minimum: 0, maximum: 60, description: Seconds to wait for the first lease; by default 0.}
     LeaseReply:
       type: object
@@ -5243,12 +5217,12 @@ components:
       properties:
         id: {$ref: '#/components/schemas/ID'}
         boot: {$ref: '#/components/schemas/ID'}
-        fence: {type: integer, minimum: 0, description: 'With `boot`, the number of the lease.'}
+        fence: {type: integer, format: int64, minimum: 0, description: 'With `boot`, the number of the lease.'}
         v1: {$ref: '#/components/schemas/Value'}
         iterations: {$ref: '#/components/schemas/Iterations'}
-        done: {type: integer, minimum: 1, description: The iteration to resume from.}
+        done: {type: integer, format: int64, minimum: 1, description: The iteration to resume from.}
         value: {$ref: '#/components/schemas/Value'}
-        keep: {type: integer, minimum: 0, maximum: 1000, description: Checkpoints that the job keeps.}
+        keep: {type: integer, format: int64, minimum: 0, maximum: 1000, description: Checkpoints that the job keeps.}
         ticket: {type: string, description: 'Must be sent with every report on the job, if credentials are required.'}
     ReportRequest:
       type: object
@@ -5264,15 +5238,15 @@ components:
       properties:
         id: {$ref: '#/components/schemas/ID'}
         boot: {$ref: '#/components/schemas/ID'}
-        fence: {type: integer, minimum: 0, description: Copied from the lease.}
+        fence: {type: integer, format: int64, minimum: 0, description: Copied from the lease.}
         v1: {$ref: '#/components/schemas/Value'}
         iterations: {$ref: '#/components/schemas/Iterations'}
         kind: {type: string, enum: [progress, value, failure, hand_back]}
-        done: {type: integer, minimum: 0, maximum: 9007199254740992, description: 'Iterations done, up to `iterations`.'}
+        done: {type: integer, format: int64, minimum: 0, maximum: 9007199254740992, description: 'Iterations done, up to `iterations`.'}
         value: {$ref: '#/components/schemas/Value'}
         rate: {type: number, minimum: 0, maximum: 1.0e+15, description: Iterations per second of this job.}
         error: {type: string, minLength: 1, maxLength: 1024, description: Why the attempt failed.}
-        rungs_from: {type: integer, minimum: 0, maximum: 1000, description: 'Index of the first checkpoint in `rungs`, from 0.'}
+        rungs_from: {type: integer, format: int64, minimum: 0, maximum: 1000, description: 'Index of the first checkpoint in `rungs`, from 0.'}
         rungs: {type: string, contentEncoding: base64, description: 'Kept checkpoints, 64 bytes each.'}
         ticket: {type: string, maxLength: 64, description: The lease's ticket.}
     ReportReply:
@@ -5308,24 +5282,24 @@ components:
       required: [groups, looked]
       properties:
         groups: {type: array, maxItems: 20, items: {$ref: '#/components/schemas/FailureGroup'}}
-        looked: {type: integer, minimum: 0, maximum: 1000, description: How many failed jobs were read.}
+        looked: {type: integer, format: int64, minimum: 0, maximum: 1000, description: How many failed jobs were read.}
     FailureGroup:
       type: object
       required: [error, jobs, last_at, example]
       properties:
         error: {type: string}
-        jobs: {type: integer, minimum: 1}
+        jobs: {type: integer, format: int64, minimum: 1}
         last_at: {type: string, format: date-time}
         example: {$ref: '#/components/schemas/ID'}
     History:
       type: object
       required: [step_seconds, at, queued, leased, workers, rate_completed, rate_iterations]
       properties:
-        step_seconds: {type: integer, enum: [5, 60]}
-        at: {type: array, items: {type: integer}, description: Seconds since 1970.}
-        queued: {type: array, items: {type: integer, minimum: 0}}
-        leased: {type: array, items: {type: integer, minimum: 0}}
-        workers: {type: array, items: {type: integer, minimum: 0}}
+        step_seconds: {type: integer, format: int64, enum: [5, 60]}
+        at: {type: array, items: {type: integer, format: int64}, description: Seconds since 1970.}
+        queued: {type: array, items: {type: integer, format: int64, minimum: 0}}
+        leased: {type: array, items: {type: integer, format: int64, minimum: 0}}
+        workers: {type: array, items: {type: integer, format: int64, minimum: 0}}
         rate_completed: {type: array, items: {type: number, minimum: 0}, description: Jobs per second.}
         rate_iterations: {type: array, items: {type: number, minimum: 0}, description: Iterations per second.}
     Explanation:
@@ -5336,7 +5310,7 @@ components:
         state: {type: string, enum: [queued, leased, completed, failed, cancelled]}
         text: {type: string, minLength: 1, description: One sentence.}
         reasons: {type: array, items: {type: string}, description: One sentence each.}
-        position: {type: integer, minimum: 0, description: 'Number of jobs ahead in the queue, while queued.'}
+        position: {type: integer, format: int64, minimum: 0, description: 'Number of jobs ahead in the queue, while queued.'}
         at_least: {type: boolean, description: '`position` is a lower bound.'}
         wait_seconds: {type: number, minimum: 0, description: 'Estimated time until a worker starts it; absent if unknown.'}
     You:
@@ -5352,7 +5326,7 @@ components:
       required: [entries, left_out]
       properties:
         entries: {type: array, items: {$ref: '#/components/schemas/AuditEntry'}}
-        left_out: {type: integer, minimum: 0, description: Rejected requests omitted because of the log's rate limit.}
+        left_out: {type: integer, format: int64, minimum: 0, description: Rejected requests omitted because of the log's rate limit.}
     AuditEntry:
       type: object
       required: [at, who, role, address, action, target, outcome]
@@ -5373,12 +5347,12 @@ components:
         kind: {type: string, enum: [none, process, ec2]}
         instances: {type: array, items: {$ref: '#/components/schemas/Instance'}, description: Empty in the status of a client.}
         leader: {type: boolean, description: Whether this node makes the decisions.}
-        min: {type: integer, minimum: 0, description: Minimum number of workers.}
-        max: {type: integer, minimum: 0, description: Maximum number of workers.}
-        want: {type: integer, minimum: 0, description: 'Workers that the queue needs, before any limit.'}
-        have: {type: integer, minimum: 0, description: 'Workers that are not draining, including those that boot.'}
-        running: {type: integer, minimum: 0, description: 'Instances with a worker, including those that drain.'}
-        booting: {type: integer, minimum: 0, description: Instances whose worker has not connected yet.}
+        min: {type: integer, format: int64, minimum: 0, description: Minimum number of workers.}
+        max: {type: integer, format: int64, minimum: 0, description: Maximum number of workers.}
+        want: {type: integer, format: int64, minimum: 0, description: 'Workers that the queue needs, before any limit.'}
+        have: {type: integer, format: int64, minimum: 0, description: 'Workers that are not draining, including those that boot.'}
+        running: {type: integer, format: int64, minimum: 0, description: 'Instances with a worker, including those that drain.'}
+        booting: {type: integer, format: int64, minimum: 0, description: Instances whose worker has not connected yet.}
         held: {type: string, minLength: 1, description: 'The limit that prevents further launches, as text; absent if there is none.'}
         paused: {type: string, minLength: 1, description: Why launches are paused.}
         pause_asked: {type: boolean, description: An operator has paused launches; absent otherwise.}
@@ -5389,8 +5363,8 @@ components:
         price_per_iteration: {type: number, minimum: 0, description: 'Dollars, for instances with a known price and rate; absent if there are none.'}
         spent_today: {type: number, minimum: 0, description: Dollars spent this UTC day on instances with a known price.}
         spent_unknown: {type: boolean, description: 'Set if an instance''s price is unknown, so `spent_today` is too low.'}
-        launched: {type: integer, minimum: 0, description: 'Instances that this node has launched since its start.'}
-        refused: {type: integer, minimum: 0, description: 'Launches that the cloud rejected, since the start of this node.'}
+        launched: {type: integer, format: int64, minimum: 0, description: 'Instances that this node has launched since its start.'}
+        refused: {type: integer, format: int64, minimum: 0, description: 'Launches that the cloud rejected, since the start of this node.'}
         seen_at: {type: string, format: date-time, description: When the instances were last listed.}
         decisions: {type: array, items: {$ref: '#/components/schemas/FleetDecision'}, description: 'Newest first, at most 50. A status has at most five, and none for a client.'}
         programs: {$ref: '#/components/schemas/FleetPrograms'}
@@ -5430,11 +5404,11 @@ components:
       required: [kind, queued, running, run_seconds, measured]
       properties:
         kind: {type: string, minLength: 1}
-        queued: {type: integer, minimum: 0}
-        running: {type: integer, minimum: 0}
+        queued: {type: integer, format: int64, minimum: 0}
+        running: {type: integer, format: int64, minimum: 0}
         run_seconds: {type: number, minimum: 0, description: Expected duration of a queued job.}
         measured: {type: boolean, description: '`run_seconds` is based on a finished attempt.'}
-        unfit: {type: integer, minimum: 1, description: Queued jobs for which no instance is launched.}
+        unfit: {type: integer, format: int64, minimum: 1, description: Queued jobs for which no instance is launched.}
         why: {type: string, minLength: 1, description: The reason for `unfit`.}
     Instance:
       type: object
@@ -5446,13 +5420,13 @@ components:
         type: {type: string, minLength: 1}
         zone: {type: string, minLength: 1}
         spot: {type: boolean}
-        slot: {type: integer, minimum: -1, description: The instance's position in the fleet; -1 if not tagged.}
-        generation: {type: integer, minimum: -1, description: Number of earlier instances in this slot.}
+        slot: {type: integer, format: int64, minimum: -1, description: The instance's position in the fleet; -1 if not tagged.}
+        generation: {type: integer, format: int64, minimum: -1, description: Number of earlier instances in this slot.}
         address: {type: string, minLength: 1}
         launched_at: {type: string, format: date-time}
         seen_at: {type: string, format: date-time, description: When the instance's worker last contacted a node.}
-        lanes: {type: integer, minimum: 0}
-        leases: {type: integer, minimum: 0}
+        lanes: {type: integer, format: int64, minimum: 0}
+        leases: {type: integer, format: int64, minimum: 0}
         rate: {type: number, minimum: 0, description: 'Iterations per second; 0 unknown.'}
         price_per_hour: {type: [number, 'null'], description: 'Dollars, list price without volumes; null unknown.'}
     FleetDecision:
@@ -5462,10 +5436,10 @@ components:
       properties:
         at: {type: string, format: date-time}
         last_at: {type: string, format: date-time}
-        times: {type: integer, minimum: 1}
+        times: {type: integer, format: int64, minimum: 1}
         leader: {type: boolean, description: False if this node was not the leader and took no action.}
-        want: {type: integer, minimum: 0, description: 'Workers needed, before any limit.'}
-        have: {type: integer, minimum: 0, description: 'Workers that are not draining, booting ones included.'}
+        want: {type: integer, format: int64, minimum: 0, description: 'Workers needed, before any limit.'}
+        have: {type: integer, format: int64, minimum: 0, description: 'Workers that are not draining, booting ones included.'}
         why: {type: string, minLength: 1}
         actions: {type: array, items: {$ref: '#/components/schemas/FleetAction'}}
         outcome: {type: array, items: {type: string}, description: The results of the actions.}
@@ -5476,7 +5450,7 @@ components:
       properties:
         do: {type: string, enum: [launch, drain, terminate]}
         instance: {type: string, minLength: 1}
-        slot: {type: integer, minimum: -1}
+        slot: {type: integer, format: int64, minimum: -1}
         why: {type: string, minLength: 1}
     Health:
       type: object

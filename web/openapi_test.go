@@ -225,7 +225,11 @@ func (d *apiDoc) check(r *http.Request, sent *capped, rec *recorder) []error {
 	}
 	errs = append(errs, d.checkBody(ref.Value, header, &rec.body)...)
 	if op != nil && rec.status < 300 && sent.Len() > 0 && !sent.cut && op.RequestBody != nil {
-		if mt := op.RequestBody.Value.Content["application/json"]; mt != nil {
+		mt := op.RequestBody.Value.Content["application/json"]
+		if op.OperationID == "enqueue" { // lists only bytes, for the sake of generators
+			mt = &openapi3.MediaType{Schema: d.doc.Components.Schemas["JSONData"]}
+		}
+		if mt != nil {
 			if err := visit(mt.Schema, sent.Bytes()); err != nil {
 				errs = append(errs, fmt.Errorf("a request body was accepted that is not documented: %w", err))
 			}
@@ -276,8 +280,8 @@ func (d *apiDoc) checkBody(resp *openapi3.Response, header http.Header, body *ca
 	}
 	mt := mediaType(header)
 	content := resp.Content[mt]
-	if content == nil {
-		content = resp.Content["*/*"] // users' bytes
+	if content == nil && resp.Content["*/*"] != nil {
+		return nil // users' bytes
 	}
 	if content == nil {
 		return []error{fmt.Errorf("media type %q is not documented here", header.Get("Content-Type"))}

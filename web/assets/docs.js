@@ -48,6 +48,7 @@ function type(ref) {
   const s = at(ref);
   if (name && s.properties) return [make("a", { href: "#schema-" + name }, [name])];
   if (s.type === "array") return ["list of ", ...type(s.items)];
+  if (s.oneOf && !s.type) return [s.oneOf.flatMap(type).join(" or ")];
   const words = [s.format ?? s.contentEncoding ?? s.type ?? "bytes"];
   if (s.const !== undefined) words.push(JSON.stringify(s.const));
   if (s.enum) words.push("one of " + s.enum.join(", "));
