@@ -40,9 +40,9 @@ func (s *browseServer) uploadLog(ctx context.Context, up api.LogUpload) (api.Log
 	return s.browser.UploadLog(ctx, id, up)
 }
 
-// uploadLog serves POST /v1/leases/{lease}/log, with which a worker sends the live log of a watched job.
+// uploadLog serves POST /v1/leases/{ticket}/log, with which a worker sends the live log of a watched job.
 func (s *leaseServer) uploadLog(w http.ResponseWriter, r *http.Request) error {
-	l, err := s.tasks.CurrentLease(r.Context(), r.PathValue("lease"))
+	l, err := s.tasks.CurrentLease(r.Context(), r.PathValue("ticket"))
 	if err != nil {
 		return err
 	}

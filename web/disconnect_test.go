@@ -44,24 +44,24 @@ func (closedWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
 // validBodies let requests reach the store. Other routes accept, or ignore, a program job.
 var validBodies = map[string]string{
-	"PUT /enqueue":                `{"data":"aGk="}`,
-	"POST /v1/jobs/batch":         `{"data":"aGk=","iterations":5}` + "\n" + `{"kind":"k","data":"aGk="}` + "\n",
-	"POST /v1/jobs/raw":           `{"kind":"k"}` + "\ninput",
-	"POST /v1/jobs/actions":       `{"do":"retry","filter":{}}`,
-	"POST /v1/runs/heartbeat":     `{"run":"r","invocation":"i","kind":"k"}`,
-	"POST /v1/runs/logs":          `{"id":"{id}","sequence":1}`,
-	"POST /v1/runs/ended":         `{"run":"r","kind":"k","ids":["{id}"]}`,
-	"POST /v1/channels/{name}":    `{"messages":[{"id":"m"}]}`,
-	"POST /v1/queue":              `{"pause":false}`,
-	"PUT /v1/kinds/{kind}/limit":  `{"concurrency":1000}`,
-	"PUT /v1/schedules/{name}":    `{"cron":"@yearly","kind":"k"}`,
-	"POST /v1/outputs/drop":       `{"ids":["{id}"]}`,
-	"POST /v1/leases":             `{"lease":"{lease}","output":"aGk="}`,
-	"POST /v1/leases/{lease}/log": `{"stderr":{"offset":0}}`,
-	"POST /v1/renewals":           `{"leases":["{lease}"]}`,
-	"POST /v1/leases/{lease}":     `{"done":0.5}`,
-	"POST /worker/lease":          `{"worker":{"name":"w","instance":"i","cores":1},"jobs":1,"iterations":9,"wait":5}`,
-	"POST /worker/report":         `{"worker":{"name":"w","instance":"i","cores":1},"reports":[]}`,
+	"PUT /enqueue":                 `{"data":"aGk="}`,
+	"POST /v1/jobs/batch":          `{"data":"aGk=","iterations":5}` + "\n" + `{"kind":"k","data":"aGk="}` + "\n",
+	"POST /v1/jobs/raw":            `{"kind":"k"}` + "\ninput",
+	"POST /v1/jobs/actions":        `{"do":"retry","filter":{}}`,
+	"POST /v1/runs/heartbeat":      `{"run":"r","invocation":"i","kind":"k"}`,
+	"POST /v1/runs/logs":           `{"id":"{id}","sequence":1}`,
+	"POST /v1/runs/ended":          `{"run":"r","kind":"k","ids":["{id}"]}`,
+	"POST /v1/channels/{name}":     `{"messages":[{"id":"m"}]}`,
+	"POST /v1/queue":               `{"pause":false}`,
+	"PUT /v1/kinds/{kind}/limit":   `{"concurrency":1000}`,
+	"PUT /v1/schedules/{name}":     `{"cron":"@yearly","kind":"k"}`,
+	"POST /v1/outputs/drop":        `{"ids":["{id}"]}`,
+	"POST /v1/leases":              `{"lease":"{ticket}","output":"aGk="}`,
+	"POST /v1/leases/{ticket}/log": `{"stderr":{"offset":0}}`,
+	"POST /v1/renewals":            `{"leases":["{ticket}"]}`,
+	"POST /v1/leases/{ticket}":     `{"done":0.5}`,
+	"POST /worker/lease":           `{"worker":{"name":"w","instance":"i","cores":1},"jobs":1,"iterations":9,"wait":5}`,
+	"POST /worker/report":          `{"worker":{"name":"w","instance":"i","cores":1},"reports":[]}`,
 }
 
 // TestDisconnect_isNoError disconnects from every route before, within and after the body.
@@ -84,7 +84,7 @@ func TestDisconnect_isNoError(t *testing.T) {
 		if ticket == "" {
 			t.Fatalf("no lease: %d %s", job.status, job.body)
 		}
-		values := strings.NewReplacer("{id}", id, "{lease}", ticket, "{kind}", "k", "{sha512}", valueOf(""), "{$}", "")
+		values := strings.NewReplacer("{id}", id, "{ticket}", ticket, "{kind}", "k", "{sha512}", valueOf(""), "{$}", "")
 		target := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(values.Replace(path), "x") + "?"
 		for _, name := range table.QueryParams(pattern) {
 			if value, ok := queries[name]; ok && (name != "iterations" || path == "/enqueue") {

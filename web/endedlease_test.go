@@ -71,7 +71,7 @@ func TestLease_endedLeaseReadsAndChangesNothing(t *testing.T) {
 			case method == "PUT" || method == "DELETE":
 				body = "second log"
 			}
-			path = strings.NewReplacer("{lease}", ticket, "{sha512}", valueOf(file)).Replace(path)
+			path = strings.NewReplacer("{ticket}", ticket, "{sha512}", valueOf(file)).Replace(path)
 			status, text := o.do("mailer", method, path, body, "Content-Type", media)
 			if !strings.Contains(text, refusal) {
 				t.Errorf("%s, %s: %d %s", name, pattern, status, text)

@@ -103,7 +103,7 @@ func TestRights_onJobsAndLeases(t *testing.T) {
 						if path == "/v1/leases" {
 							body = `{"lease":"` + ticket + `","output":"eA=="}`
 						}
-						at := strings.NewReplacer("{id}", id, "{lease}", ticket, "{sha512}", valueOf(file)).Replace(path)
+						at := strings.NewReplacer("{id}", id, "{ticket}", ticket, "{sha512}", valueOf(file)).Replace(path)
 						if !strings.HasSuffix(path, "/reschedule") { // whose query is strict
 							at += "?details=true&lease=1h"
 						}

@@ -46,6 +46,14 @@ type leaseServer struct {
 	maxInput  int64
 }
 
+// renewalDuration is like leaseDuration, but returns 0 if the parameter is absent.
+func (p *params) renewalDuration() time.Duration {
+	if _, ok := p.get("lease"); !ok {
+		return 0
+	}
+	return p.leaseDuration()
+}
+
 // leaseDuration parses the lease duration: a Go duration or seconds.
 func (p *params) leaseDuration() time.Duration {
 	v, ok := p.get("lease")
@@ -226,7 +234,7 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 
 // groupAndLabel returns the group and label of a leased job. They may name the owner's customers, so they are
 // empty for a worker that runs the jobs of other clients. That keeps them from its handlers, but not from the worker
-// itself: the api.Job in the responses of /v1/leases/{lease} has both, as a released part of the API.
+// itself: the api.Job in the responses of /v1/leases/{ticket} has both, as a released part of the API.
 func groupAndLabel(ctx context.Context, l *jobs.TaskLease) (group, label string) {
 	group, label = l.Task.Group.Key, l.Task.Tags.Label
 	if group == "" && label == "" {
@@ -287,7 +295,7 @@ func setArgsHeader(h http.Header, action []byte, maxBytes int) error {
 		query.Add("arg", string(arg))
 	}
 	if text := query.Encode(); len(text) > maxBytes {
-		h.Set(api.HeaderArgsOmitted, "too long for a header; read action.args from GET /v1/leases/{lease}")
+		h.Set(api.HeaderArgsOmitted, "too long for a header; read action.args from GET /v1/leases/{ticket}")
 	} else if text != "" {
 		h.Set(api.HeaderArgs, text)
 	}
@@ -335,11 +343,11 @@ func (s *leaseServer) releaseLeases(ctx context.Context, leases ...jobs.TaskLeas
 type leaseRequest struct{ ticket string }
 
 func (q *leaseRequest) read(p *params) error {
-	q.ticket = p.r.PathValue("lease")
+	q.ticket = p.r.PathValue("ticket")
 	return nil
 }
 
-// getLease serves GET /v1/leases/{lease}.
+// getLease serves GET /v1/leases/{ticket}.
 func (s *leaseServer) getLease(ctx context.Context, req leaseRequest) (api.LeasedJob, error) {
 	l, err := s.tasks.Leased(ctx, req.ticket)
 	if err != nil {
@@ -356,7 +364,7 @@ func leasedJob(l *jobs.TaskLease) api.Job {
 	return wire.JobOf(jobs.View{Job: l.Job, Leased: true, Worker: l.Task.Worker, Task: &l.Task})
 }
 
-// completeTask serves PUT /v1/leases/{lease}. The request body is the output.
+// completeTask serves PUT /v1/leases/{ticket}. The request body is the output.
 func (s *leaseServer) completeTask(w http.ResponseWriter, r *http.Request) error {
 	if err := s.gate.AcceptsUpload(r); err != nil {
 		return err
@@ -366,14 +374,14 @@ func (s *leaseServer) completeTask(w http.ResponseWriter, r *http.Request) error
 		return err
 	}
 	refuse := func(err error) error {
-		return s.tasks.RefuseOutput(r.Context(), r.PathValue("lease"), r.ContentLength, explainInputLimit(err, s.maxInput))
+		return s.tasks.RefuseOutput(r.Context(), r.PathValue("ticket"), r.ContentLength, explainInputLimit(err, s.maxInput))
 	}
 	b, err := s.transport.openBody(w, r, s.maxInput)
 	if err != nil {
 		return refuse(err)
 	}
 	defer b.Close()
-	blob, err := s.tasks.ReceiveOutput(r.Context(), r.PathValue("lease"), b)
+	blob, err := s.tasks.ReceiveOutput(r.Context(), r.PathValue("ticket"), b)
 	if err != nil {
 		return refuse(err)
 	}
@@ -381,7 +389,7 @@ func (s *leaseServer) completeTask(w http.ResponseWriter, r *http.Request) error
 	if err := s.gate.Recheck(r); err != nil {
 		return err
 	}
-	out, err := s.reportTask(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Output: blob, Type: outputType(r), Timing: timings.At(0), Usage: usages.At(0)})
+	out, err := s.reportTask(r.Context(), jobs.TaskReport{Ticket: r.PathValue("ticket"), Output: blob, Type: outputType(r), Timing: timings.At(0), Usage: usages.At(0)})
 	if err != nil {
 		return refuse(err)
 	}
@@ -434,10 +442,10 @@ func (s *leaseServer) replyTask(w http.ResponseWriter, r *http.Request, out jobs
 
 const maxRenewalBody = 4 << 10
 
-// renewTask serves POST /v1/leases/{lease}. The body is empty or an api.Renewal.
+// renewTask serves POST /v1/leases/{ticket}. The body is empty or an api.Renewal.
 func (s *leaseServer) renewTask(w http.ResponseWriter, r *http.Request) error {
 	p := params{r: r}
-	ttl := p.leaseDuration()
+	ttl := p.renewalDuration()
 	text, err := s.transport.readBody(w, r, maxRenewalBody)
 	if err != nil {
 		return err
@@ -456,16 +464,16 @@ func (s *leaseServer) renewTask(w http.ResponseWriter, r *http.Request) error {
 	if err := p.problems.err(); err != nil {
 		return err
 	}
-	l, err := s.tasks.Renew(r.Context(), r.PathValue("lease"), ttl, done)
+	l, err := s.tasks.Renew(r.Context(), r.PathValue("ticket"), ttl, done)
 	if err != nil {
 		return err
 	}
-	w.Header().Set(api.HeaderLeaseSeconds, formatSeconds(ttl))
+	w.Header().Set(api.HeaderLeaseSeconds, formatSeconds(l.Task.Period))
 	job := leasedJob(&l)
 	return s.transport.reply(w, r, &job)
 }
 
-// endTask serves DELETE /v1/leases/{lease}, which reports a failed attempt or releases the
+// endTask serves DELETE /v1/leases/{ticket}, which reports a failed attempt or releases the
 // lease. The request body is the program's stderr.
 func (s *leaseServer) endTask(w http.ResponseWriter, r *http.Request) error {
 	p := params{r: r}
@@ -474,7 +482,7 @@ func (s *leaseServer) endTask(w http.ResponseWriter, r *http.Request) error {
 	if final && back {
 		p.problems.add(jobs.Invalid("query", "final", "value_error.const", "releasing a lease is not a failure; give final or back, not both"))
 	}
-	report := jobs.TaskReport{Ticket: r.PathValue("lease"), Back: back, Final: final}
+	report := jobs.TaskReport{Ticket: r.PathValue("ticket"), Back: back, Final: final}
 	if delay, given := p.get("retry_after"); given {
 		p.problems.add(setRetryAfter(&report, "query", delay))
 	}
@@ -502,13 +510,13 @@ func (s *leaseServer) endTask(w http.ResponseWriter, r *http.Request) error {
 	return s.replyTask(w, r, out, err)
 }
 
-// putStderr serves PUT /v1/leases/{lease}/stderr.
+// putStderr serves PUT /v1/leases/{ticket}/stderr.
 func (s *leaseServer) putStderr(w http.ResponseWriter, r *http.Request) error {
 	tail, err := s.readStderr(w, r)
 	if err != nil {
 		return err
 	}
-	if _, err := s.reportTask(r.Context(), jobs.TaskReport{Ticket: r.PathValue("lease"), Stderr: append([]byte{}, tail...)}); err != nil {
+	if _, err := s.reportTask(r.Context(), jobs.TaskReport{Ticket: r.PathValue("ticket"), Stderr: append([]byte{}, tail...)}); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)

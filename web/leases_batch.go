@@ -167,9 +167,9 @@ func (s *leaseServer) inlineInput(ctx context.Context, l *jobs.TaskLease) []byte
 	return input
 }
 
-// leasedInput serves GET /v1/leases/{lease}/input.
+// leasedInput serves GET /v1/leases/{ticket}/input.
 func (s *leaseServer) leasedInput(w http.ResponseWriter, r *http.Request) error {
-	l, err := s.tasks.Leased(r.Context(), r.PathValue("lease"))
+	l, err := s.tasks.Leased(r.Context(), r.PathValue("ticket"))
 	if err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ const maxRenewalsBody = admission.SmallBodyBytes
 // renewBatch serves POST /v1/renewals.
 func (s *leaseServer) renewBatch(w http.ResponseWriter, r *http.Request) error {
 	p := params{r: r}
-	ttl := p.leaseDuration()
+	ttl := p.renewalDuration()
 	var req api.Renewals
 	if err := s.transport.decode(w, r, maxRenewalsBody, &req); err != nil {
 		return err
@@ -202,23 +202,26 @@ func (s *leaseServer) renewBatch(w http.ResponseWriter, r *http.Request) error {
 	if p.problems.add(validateStruct("body", &req)); p.problems.err() != nil {
 		return p.problems.err()
 	}
-	refused, err := s.tasks.RenewBatch(r.Context(), req.Leases, ttl)
+	refused, shortest, err := s.tasks.RenewBatch(r.Context(), req.Leases, ttl)
 	if err != nil {
 		return err
+	}
+	if shortest > 0 {
+		w.Header().Set(api.HeaderLeaseSeconds, formatSeconds(shortest))
 	}
 	out := api.Renewed{Refused: append([]string{}, refused...)}
 	out.Watched = slices.DeleteFunc(s.browser.Watched(req.Leases), func(ticket string) bool { return slices.Contains(refused, ticket) })
 	return s.transport.reply(w, r, &out)
 }
 
-// leasedFile serves GET /v1/leases/{lease}/files/{sha512}: a worker downloads a job's attached file.
+// leasedFile serves GET /v1/leases/{ticket}/files/{sha512}: a worker downloads a job's attached file.
 func (s *leaseServer) leasedFile(w http.ResponseWriter, r *http.Request) error {
 	p := params{r: r}
 	sum := p.blobHash()
 	if err := p.problems.err(); err != nil {
 		return err
 	}
-	f, err := s.tasks.File(r.Context(), r.PathValue("lease"), sum)
+	f, err := s.tasks.File(r.Context(), r.PathValue("ticket"), sum)
 	if err != nil {
 		return err
 	}

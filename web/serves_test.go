@@ -49,8 +49,8 @@ func TestServes_usesEveryLeaseRoute(t *testing.T) {
 			t.Fatalf("the leased input is %q", got)
 		}
 		ticket := head.Get(api.HeaderLease)
-		body := map[string]string{"/v1/leases": `{"lease":"` + ticket + `","output":"eA=="}`, "/v1/renewals": `{"leases":["` + ticket + `"]}`, "/v1/leases/{lease}/log": "{}"}[path]
-		path = strings.NewReplacer("{lease}", ticket, "{sha512}", valueOf(file)).Replace(path)
+		body := map[string]string{"/v1/leases": `{"lease":"` + ticket + `","output":"eA=="}`, "/v1/renewals": `{"leases":["` + ticket + `"]}`, "/v1/leases/{ticket}/log": "{}"}[path]
+		path = strings.NewReplacer("{ticket}", ticket, "{sha512}", valueOf(file)).Replace(path)
 		for _, who := range []string{"namesake", "mailer"} {
 			media := map[bool]string{true: "application/json"}[path == "/v1/renewals" || body == "{}"]
 			status, text := o.do(who, method, path, body, "Content-Type", media)
@@ -82,7 +82,7 @@ func TestServes_grantsNothingElse(t *testing.T) {
 				continue // not the API, or a request that waits
 			}
 			id := o.id(o.do("alice", "POST", "/v1/kinds/mail/jobs?run=r", "x"))
-			path = strings.NewReplacer("{id}", id, "{kind}", "other", "{lease}", head.Get(api.HeaderLease), "{sha512}", valueOf("x")).Replace(path)
+			path = strings.NewReplacer("{id}", id, "{kind}", "other", "{ticket}", head.Get(api.HeaderLease), "{sha512}", valueOf("x")).Replace(path)
 			for _, query := range []string{"", "?kind=mail"} {
 				if method == "POST" && (path == "/v1/jobs" || path == "/v1/kinds/other/jobs") {
 					continue // would add a job of the caller's own

@@ -108,11 +108,11 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 		},
 		"HEAD /v1/contents/{sha512}": contents,
 		"PUT /v1/contents/{sha512}":  contents,
-		"GET /v1/leases/{lease}/files/{sha512}": func(t *testing.T, method, path string) {
+		"GET /v1/leases/{ticket}/files/{sha512}": func(t *testing.T, method, path string) {
 			ticket, sum := leased(), valueOf("alice's input")
 			path = strings.Replace(path, "{sha512}", sum, 1)
-			status, body := o.do("bob", method, strings.Replace(path, "{lease}", ticket, 1), "")
-			none, nothing := o.do("bob", method, strings.Replace(path, "{lease}", unknown, 1), "")
+			status, body := o.do("bob", method, strings.Replace(path, "{ticket}", ticket, 1), "")
+			none, nothing := o.do("bob", method, strings.Replace(path, "{ticket}", unknown, 1), "")
 			if status != http.StatusNotFound || none != status || body != nothing {
 				t.Errorf("a file of alice's lease: %d %s, unknown lease: %d %s", status, body, none, nothing)
 			}
@@ -173,11 +173,11 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 			}
 		},
 	}
-	for _, pattern := range []string{"GET /v1/leases/{lease}", "GET /v1/leases/{lease}/input", "PUT /v1/leases/{lease}", "POST /v1/leases/{lease}", "DELETE /v1/leases/{lease}", "PUT /v1/leases/{lease}/stderr", "POST /v1/leases/{lease}/log"} {
+	for _, pattern := range []string{"GET /v1/leases/{ticket}", "GET /v1/leases/{ticket}/input", "PUT /v1/leases/{ticket}", "POST /v1/leases/{ticket}", "DELETE /v1/leases/{ticket}", "PUT /v1/leases/{ticket}/stderr", "POST /v1/leases/{ticket}/log"} {
 		rules[pattern] = func(t *testing.T, method, path string) {
 			ticket := leased()
-			status, body := o.do("bob", method, strings.Replace(path, "{lease}", ticket, 1), "")
-			none, nothing := o.do("bob", method, strings.Replace(path, "{lease}", unknown, 1), "")
+			status, body := o.do("bob", method, strings.Replace(path, "{ticket}", ticket, 1), "")
+			none, nothing := o.do("bob", method, strings.Replace(path, "{ticket}", unknown, 1), "")
 			if status < 400 || status != none || strings.ReplaceAll(body, ticket, "T") != strings.ReplaceAll(nothing, unknown, "T") {
 				t.Errorf("alice's lease: %d %s, unknown lease: %d %s", status, body, none, nothing)
 			}

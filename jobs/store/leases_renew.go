@@ -11,7 +11,7 @@ import (
 
 // RenewTask extends a lease to ttl from now. done is the progress from 0 to 1, negative if
 // unknown. An expired lease is revived, unless another worker has the job or the job is waiting for its group. A renewal
-// after an enforced timeout fails the attempt.
+// after an enforced timeout fails the attempt. A ttl of 0 keeps the lease's duration; see defaultRenewal.
 func (s *Leases) RenewTask(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
 	leases, refusals, err := s.RenewTasks(ctx, []string{ticket}, ttl, done)
 	if err != nil {
@@ -72,6 +72,9 @@ func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl t
 	if limit := limits.Of(l.job.Kind); limit != nil && limit.Concurrency > 0 && l.task.Phase != jobs.Leased {
 		return jobs.TaskLease{}, &PermitError{jobs.Permit{ID: id, Kind: l.job.Kind, Use: jobs.ReviveLease, Attempt: l.task.Attempt, Revision: l.task.Revision + 1}}
 	}
+	if ttl == 0 {
+		ttl = w.defaultRenewal(&l)
+	}
 	l.task.Task = l.task.Renew(now, ttl)
 	l.task.Worker = cmp.Or(l.task.Worker, worker) // Worker is empty if the peer granted the lease
 	if done >= 0 {
@@ -79,4 +82,21 @@ func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl t
 	}
 	lease := jobs.TaskLease{Job: l.job, Task: l.task.Task, Ticket: ticket}
 	return lease, w.tasks.saveAndReplicate(&l.task)
+}
+
+// defaultRenewal returns the longest of a lease's current duration, its original duration and jobs.DefaultTaskLease.
+func (w *leaseWriter) defaultRenewal(l *leasedJob) time.Duration {
+	var current, original time.Duration
+	if l.task.Phase == jobs.Leased { // otherwise Period is a retry delay
+		current = l.task.Period
+	}
+	if l.task.By != w.tickets.opt.Node {
+		// A replicated Period is the time that was left, plus a second of grace (see jobs.Task.Follow).
+		// Drop that second and round up, or the lease would drift as a worker alternates between the nodes.
+		current = (current - time.Nanosecond).Truncate(time.Second)
+	}
+	if l.ticket.terms != nil {
+		original = l.ticket.terms.period
+	}
+	return min(max(current, original, jobs.DefaultTaskLease), jobs.MaxTaskLease)
 }

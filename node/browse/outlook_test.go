@@ -58,7 +58,9 @@ func TestRuns_jobWithProgressIsNotOverdue(t *testing.T) {
 	f.work("w", "")
 	l := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Hour}))
 	jobstest.Must(f.tasks.Dispatcher.Renew(f.alice, l.Ticket, time.Hour, 0.25))
-	jobstest.Must(f.tasks.Dispatcher.RenewBatch(f.alice, []string{l.Ticket}, time.Hour)) // keeps the progress
+	if _, _, err := f.tasks.Dispatcher.RenewBatch(f.alice, []string{l.Ticket}, time.Hour); err != nil { // keeps the progress
+		t.Fatal(err)
+	}
 	f.now = f.now.Add(time.Minute)
 	r, k := jobstest.Must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0], f.kind(f.alice)
 	if r.Overdue != 0 || r.LeftSeconds != 180 || k.Overdue != 0 || k.LeftSeconds != 180 {

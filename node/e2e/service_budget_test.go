@@ -148,7 +148,7 @@ func startLoadNode(t *testing.T) *loadNode {
 	submit(fmt.Sprintf(`{"kind":"open","args":[%q]}`, output[:30<<10]), 1024)
 	submit(`{"kind":"leased"}`, 1)
 	ticket := n.Must(http.StatusOK, "POST", "/v1/work/leased?lease=1h", nil).Header.Get(api.HeaderLease)
-	n.values = strings.NewReplacer("{id}", ids[0], "{ids}", strings.Join(ids, `","`), "{kind}", "open", "{lease}", ticket,
+	n.values = strings.NewReplacer("{id}", ids[0], "{ids}", strings.Join(ids, `","`), "{kind}", "open", "{ticket}", ticket,
 		"{sha512}", strings.Repeat("0", 128), "{action}", "none", "{name}", "limits", "{arch}", "amd64")
 	return n
 }
@@ -203,7 +203,7 @@ func (n *loadNode) metric(name string) float64 {
 // loadBodies sends a route's largest bodies, and those with the most items.
 func (n *loadNode) loadBodies(t *testing.T, method, path string, requestBody *specNode) {
 	mediaType := slices.Min(slices.Collect(maps.Keys(requestBody.Content)))
-	if requestBody.Content["application/json"] != nil {
+	if requestBody.Content["application/json"] != nil || path == "/enqueue" { // which also parses JSON
 		mediaType = "application/json"
 	}
 	size := maxLoadBody
@@ -257,7 +257,7 @@ func (n *loadNode) loadResponses(t *testing.T, method, path string, op *specNode
 		}
 	}
 	if method == "DELETE" && strings.Contains(path, "{") {
-		path = strings.NewReplacer("{id}", jobs.ID{1}.String(), "{lease}", "ended").Replace(path) // keep the fixtures
+		path = strings.NewReplacer("{id}", jobs.ID{1}.String(), "{ticket}", "ended").Replace(path) // keep the fixtures
 	}
 	body := []byte(n.values.Replace(large.body))
 	head := n.head(t, method, path, query.Encode(), "application/json", len(body))

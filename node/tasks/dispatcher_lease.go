@@ -202,7 +202,7 @@ func (d *Dispatcher) Renew(ctx context.Context, ticket string, ttl time.Duration
 	if _, err := d.checkTicket(ctx, ticket); err != nil {
 		return jobs.TaskLease{}, err
 	}
-	leases, refusals, err := d.renew(ctx, []string{ticket}, clampTTL(ttl), done)
+	leases, refusals, err := d.renew(ctx, []string{ticket}, ttl, done)
 	if err != nil {
 		return jobs.TaskLease{}, err
 	}

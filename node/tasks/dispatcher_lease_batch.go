@@ -33,7 +33,7 @@ func (d *Dispatcher) LeaseBatch(ctx context.Context, q jobs.LeaseQuery) ([]jobs.
 }
 
 // RenewBatch extends leases in one commit, and returns the tickets that Renew would refuse. See web.Tasks.
-func (d *Dispatcher) RenewBatch(ctx context.Context, tickets []string, ttl time.Duration) (refused []string, err error) {
+func (d *Dispatcher) RenewBatch(ctx context.Context, tickets []string, ttl time.Duration) (refused []string, shortest time.Duration, err error) {
 	var valid []string
 	for _, ticket := range tickets {
 		if _, err := d.checkTicket(ctx, ticket); err != nil {
@@ -43,18 +43,21 @@ func (d *Dispatcher) RenewBatch(ctx context.Context, tickets []string, ttl time.
 		}
 	}
 	if len(valid) == 0 {
-		return refused, nil
+		return refused, 0, nil
 	}
-	leases, refusals, err := d.renew(ctx, valid, clampTTL(ttl), -1)
+	leases, refusals, err := d.renew(ctx, valid, ttl, -1)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	for i, ticket := range valid {
 		if d.confirmRefusal(ctx, ticket, refusals[i]) != nil {
 			refused = append(refused, ticket)
-		} else {
-			d.workers.recordRenewal(leases[i].Task.Worker)
+			continue
+		}
+		d.workers.recordRenewal(leases[i].Task.Worker)
+		if period := leases[i].Task.Period; shortest == 0 || period < shortest {
+			shortest = period
 		}
 	}
-	return refused, nil
+	return refused, shortest, nil
 }

@@ -168,6 +168,9 @@ func (d *Dispatcher) commitWithSubmitterLeases(ctx context.Context, batch []jobs
 // renew extends leases, and returns a lease or a refusal for each ticket. An expired lease of a kind with
 // a concurrency limit is revived only if a slot is free.
 func (d *Dispatcher) renew(ctx context.Context, tickets []string, ttl time.Duration, done float64) ([]jobs.TaskLease, []error, error) {
+	if ttl != 0 { // 0 keeps each lease's duration
+		ttl = clampTTL(ttl)
+	}
 	limits, err := d.catalog.Limits(ctx)
 	if err != nil {
 		return nil, nil, err

@@ -210,7 +210,7 @@ type Try struct {
 	Slot        int     `json:"slot,omitempty"`
 }
 
-// Renewal is the optional body of POST /v1/leases/{lease}.
+// Renewal is the optional body of POST /v1/leases/{ticket}.
 type Renewal struct {
 	Done *float64 `json:"done,omitempty" validate:"omitempty,min=0,max=1"` // the fraction of the job that is done
 }

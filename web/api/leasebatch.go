@@ -29,7 +29,7 @@ type BatchJob struct {
 	WasLost bool            `json:"was_lost,omitempty"` // the lease of the previous attempt expired
 	Action  json.RawMessage `json:"action"`
 	Needs   Needs           `json:"needs"`
-	// Input is absent if empty, or if it must be downloaded from GET /v1/leases/{lease}/input.
+	// Input is absent if empty, or if it must be downloaded from GET /v1/leases/{ticket}/input.
 	Input      []byte `json:"input,omitempty"`
 	InputBytes int64  `json:"input_bytes"`
 
@@ -55,7 +55,7 @@ type Renewals struct {
 
 // Renewed is the response to POST /v1/renewals.
 type Renewed struct {
-	Refused []string `json:"refused"` // tickets; POST /v1/leases/{lease} gives the reason
+	Refused []string `json:"refused"` // tickets; POST /v1/leases/{ticket} gives the reason
 	// Watched has the renewed tickets whose job's log is being read. See LeaseLog.
 	Watched []string `json:"watched,omitempty"`
 }

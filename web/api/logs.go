@@ -49,7 +49,7 @@ type LogUpload struct {
 	Ended bool `json:"ended,omitempty"`
 }
 
-// LeaseLog is the body of POST /v1/leases/{lease}/log: a part of the stderr that the worker will report
+// LeaseLog is the body of POST /v1/leases/{ticket}/log: a part of the stderr that the worker will report
 // for the attempt.
 type LeaseLog struct {
 	Stderr LogChunk `json:"stderr"`
