@@ -310,7 +310,11 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 			_ = file.Close() // err takes precedence
 		}
 		if e, ok := errors.AsType[*fs.PathError](err); ok { // the file is unlinked, so report its directory
-			err = fmt.Errorf("save the program's output in %s: %w", filepath.Dir(e.Path), e.Err)
+			where := cmp.Or(dir, os.TempDir())
+			if isCallerOwned {
+				where = filepath.Dir(e.Path)
+			}
+			err = fmt.Errorf("save the program's output in %s: %w", where, e.Err)
 		}
 		return nil, err
 	}

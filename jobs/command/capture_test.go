@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -132,5 +133,24 @@ func TestCapture_delayedReadersDrainFullPipes(t *testing.T) {
 		if len(got.Output.Bytes) != size || len(got.Stderr) != size {
 			t.Errorf("got %d bytes of output and %d of stderr, want %d each", len(got.Output.Bytes), len(got.Stderr), size)
 		}
+	}
+}
+
+// The limit applies to the whole process, so this test is not parallel.
+func TestReadOutput_failedWriteNamesTheTemporaryDirectory(t *testing.T) {
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_FSIZE, &limit); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 16 * MemoryBytes, Max: limit.Max}); err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	_, err := ReadOutput(strings.NewReader(strings.Repeat("x", 17*MemoryBytes)), nil, nil, dir, 1<<30)
+	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &limit); err != nil {
+		t.Fatal(err)
+	}
+	if err == nil || !strings.Contains(err.Error(), " in "+dir+": ") {
+		t.Errorf("ReadOutput: %v, want an error that names %s", err, dir)
 	}
 }
