@@ -151,7 +151,7 @@ func newApp(ui *term.Terminal, commands ...*cli.Command) *cli.App {
 	app := &cli.App{
 		Name:                 "workmanager",
 		HelpName:             "workmanager",
-		Usage:                "run the background jobs of your application, and batches from your shell",
+		Usage:                "a replicated job queue that launches its own EC2 workers",
 		Description:          introductionHelp,
 		Version:              display.Version(node.Version(), client.Version),
 		Commands:             commands,

@@ -8,8 +8,8 @@ priority: optional
 maintainer: The workmanager authors <workmanager@example.invalid>
 license: MIT
 description: |
-  queue for background jobs and batches of commands
-  Runs the background jobs of an application, and batches of commands that
+  workmanager is a replicated job queue that launches its own EC2 workers
+  It runs hash jobs, the handlers of an application, and shell commands that
   resume after a crash. The package starts a node on loopback and backs it up
   daily.
 depends:
