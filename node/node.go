@@ -1,9 +1,7 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"crypto/ed25519"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -11,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -19,10 +16,8 @@ import (
 	"workmanager/ec2"
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
-	"workmanager/jobs/receipt"
 	"workmanager/jobs/store"
 	"workmanager/node/browse"
-	"workmanager/node/commit"
 	"workmanager/node/fleet"
 	"workmanager/node/keys"
 	"workmanager/node/queue"
@@ -31,7 +26,6 @@ import (
 	peersync "workmanager/sync"
 	"workmanager/web"
 	"workmanager/web/auth"
-	"workmanager/web/client"
 )
 
 // Parts are a node's external dependencies. The zero value uses the real clock and discards the log.
@@ -85,172 +79,32 @@ type Node struct {
 	local         localRuns
 }
 
-// New opens the store and the listener of a node, and then builds the replication engine, the committer and the
-// services. Nothing starts before Run, which also closes the store and the listener.
+// New opens the resources of a node and builds its parts. Nothing starts before Run, which also closes the resources.
 func New(cfg Config, parts Parts) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	if parts.Now == nil {
-		parts.Now = time.Now
-	}
-	if parts.Log == nil {
-		parts.Log = slog.New(slog.DiscardHandler)
-	}
-	cfg.Limits.Conns = limitConns(cfg.Limits.Conns, parts.Log)
-	n := &Node{cfg: cfg, log: parts.Log, now: parts.Now, reload: parts.Reload, notifier: notifier{parts.Notify, parts.Watchdog}}
-	if err := n.openKeys(); err != nil {
-		return nil, err
-	}
-	var err error
-	if n.programs, err = fleet.OpenPrograms(cfg.Binaries); err != nil {
-		return nil, err
-	}
-	opened := false
-	defer func() {
-		if !opened {
-			_ = n.programs.Close() // the error from New matters more
-		}
-	}()
-	opt := store.Options{
-		Node: cfg.Name, Now: parts.Now, Limits: cfg.Limits, Log: parts.Log, DSN: parts.StoreDSN, Owner: parts.Owner,
-		KeepContents: cfg.KeepOutputs, KeepInputs: cfg.KeepInputs,
-		StatDisk: parts.statDisk, BeforeFeedRow: parts.beforeFeedRow,
-	}
-	opt.Journals = n.local.open(parts.LocalRuns)
-	queueListener, taskListener := queue.Listen(&opt), tasks.Listen(&opt)
-	queueListener.Committed = func(changed []jobs.Changed) { n.fleet.JobsChanged(changed) }
-	st, err := n.openStore(opt)
-	if err != nil {
-		return nil, err
-	}
-	n.store = st
-	spill := filepath.Join(cfg.DataDir, "tmp")
-	if err := errors.Join(os.RemoveAll(spill), os.MkdirAll(spill, 0o700)); err != nil {
-		return nil, errors.Join(fmt.Errorf("create the directory for spooled responses: %w", err), st.Close())
-	}
-	signing, err := receiptKey(cmp.Or(cfg.Keys.Dir, cfg.DataDir)) // 'workmanager init' creates one key for both nodes
-	if err != nil {
-		return nil, errors.Join(err, st.Close())
-	}
-	if n.listener, err = listen(cfg.Listen); err != nil {
-		return nil, errors.Join(fmt.Errorf("listen on %s: %w", cfg.Listen, err), st.Close())
-	}
-	if cfg.Advertise == "" {
-		cfg.Advertise = cfg.advertisedAddr(n.Addr())
-	}
-	n.checkCertificate(cfg.Advertise)
-	if parts.dial == nil {
-		parts.dial = n.keys.Dialer()
-	}
-	n.pair = peersync.New(peersync.Config{
-		Node: cfg.Name, Cluster: cfg.Cluster, Join: cfg.Join, API: cfg.Advertise, Muted: cfg.GossipMuted,
-		Retention: cfg.Retention, MinRetention: cfg.MinRetention, CompareInterval: cfg.CompareInterval, Now: parts.Now, Log: parts.Log,
-		GossipKeys: n.keys.Gossip(), Dial: parts.dial, Protocol: parts.protocol, Dispatcher: taskListener,
-		SystemNow: parts.systemNow,
-	}, st.Replica, queueListener)
-	abort := func(err error) error {
-		n.pair.Stop()
-		return errors.Join(err, n.listener.Close(), st.Close())
-	}
-	committer := &commit.Committer{Store: st, Pair: n.pair, Now: parts.Now}
-	if n.queue, err = queue.New(queue.Config{
-		Store: queue.StoreParts{
-			JobTable: st.JobTable, ResultQueue: st.ResultQueue, TaskTable: st.TaskTable,
-			Replica: st.Replica, Browser: st.Browser, Registry: st.Registry,
-		},
-		Node: cfg.Name, API: cfg.Advertise, Retention: cfg.Retention, MinRetention: cfg.MinRetention, Commit: committer, Now: parts.Now, Log: parts.Log,
-		TLS: n.keys != nil, CheckpointInterval: cfg.CheckpointInterval, AuditRate: cfg.AuditRate,
-		CacheEntries: cfg.CacheEntries, CacheApart: cfg.Clients == ClientsOwn,
-		Fleet: func() []byte { return n.fleet.Shared() }, BeforeCancel: n.local.cancel,
-	}, queueListener); err != nil {
-		return nil, abort(err)
-	}
-	n.lastQueueStep = n.queue.SteppedAt
-	_, workers := n.queue.Shared()
-	n.tasks = tasks.New(tasks.Config{
-		Store: tasks.StoreParts{
-			JobTable: st.JobTable, TaskTable: st.TaskTable, Leases: st.Leases, Blobs: st.Blobs,
-			Replica: st.Replica, Browser: st.Browser, Registry: st.Registry,
-		},
-		Commit: committer, Workers: workers, OnPause: n.applyPauses, OnCancelRuns: n.local.cancelRuns,
-		Max: cfg.Limits.InputBytes, Inbox: cfg.Inbox, FleetRuns: cfg.Fleet.Runs, HasClient: n.keys.HasClient, Now: parts.Now, Log: parts.Log,
-		Cluster: cfg.Cluster, Retention: cfg.Retention,
-	}, taskListener)
-	deps := fleet.Deps{
-		Node: cfg.Name, Cluster: cfg.Cluster, DataDir: cfg.DataDir, URL: n.ownURL(cfg.Advertise), Advertise: cfg.Advertise,
-		CAFile: cmp.Or(cfg.Keys.CA, filepath.Join(cfg.Keys.Dir, keys.CAFile)), Keys: n.keys, Programs: n.programs,
-		Backlog: n.queue, Tasks: fleetTasks{n.tasks.Catalog, n.tasks.Workers}, JobTable: st.JobTable, Pair: n.pair, Now: parts.Now, Log: parts.Log,
-	}
-	if parts.cloud != nil && cfg.Fleet.On() {
-		deps.Cloud = parts.cloud(cfg)
-	}
-	if n.fleet, err = fleet.New(cfg.Fleet, deps); err != nil {
-		return nil, abort(err)
-	}
-	if err := n.gossip(); err != nil {
-		return nil, abort(err)
-	}
-	statusConfig := status.Config{
-		Store: status.StoreParts{
-			JobTable: st.JobTable, TaskTable: st.TaskTable, Leases: st.Leases, Blobs: st.Blobs,
-			Replica: st.Replica, Browser: st.Browser, Registry: st.Registry,
-		},
-		Node: cfg.Name, Cluster: cfg.Cluster, Version: Version(), Release: client.Version,
-		ReceiptKey: signing.Public().(ed25519.PublicKey), //nolint:forcetypeassert // documented by crypto/ed25519
-		StartedAt:  parts.Now(), Retention: cfg.Retention, MaxClientJobs: cfg.Limits.ClientShare(),
-		MaxStoreBytes: cfg.Limits.StoreBytes, MaxContentBytes: cfg.Limits.ContentBytes, PeerRoom: n.tasks.Dispatcher.PeerRoom, Log: parts.Log,
-		IsPrivate: cfg.Inbox != "" && strings.HasPrefix(cfg.Listen, "unix:"),
-		Now:       parts.Now, Queue: n.queue, Pair: n.pair, Fleet: n.fleet.Status, Unfit: n.fleet.Unfit, Kinds: n.tasks.Workers.Kinds, Offers: n.tasks.Workers.Offers,
-		Stall: n.fleet.Stall, FailingSchedules: n.tasks.Cron.Failing,
-		Unconfined: n.tasks.Workers.Unconfined, FleetUnconfined: parts.FleetUnconfined,
-		ProgramWorkers: n.tasks.Workers.AllWorkers, OtherOwners: n.tasks.Workers.OtherOwners, Exclusions: n.tasks.Workers.Exclusions, SetAside: n.tasks.Workers.SetAside,
-	}
-	if n.keys != nil {
-		statusConfig.Expiry = n.keys.Expiry
-	}
-	n.status = status.New(statusConfig)
-	n.browser = browse.New(browse.Config{
-		Store: browse.StoreParts{
-			TaskTable: st.TaskTable, Leases: st.Leases, Blobs: st.Blobs,
-			Browser: st.Browser, Registry: st.Registry,
-		},
-		Tasks:  browse.TaskParts{Dispatcher: n.tasks.Dispatcher, Blobs: n.tasks.Blobs, Workers: n.tasks.Workers, Registrar: n.tasks.Registrar, Runs: n.tasks.Runs},
-		Commit: committer, Queue: n.queue, CorePrice: n.fleet.CorePrice,
-	})
-	registry := apiRegistry{n.tasks.Catalog, n.tasks.Registrar}
-	apiConfig := web.Config{
-		Queue: n.queue, Reader: n.queue, Leaser: n.queue, Tasks: apiTasks{n.tasks.Dispatcher, n.tasks.Blobs}, Registry: registry, Limiter: registry, Browser: n.browser,
-		Status: n.status, Insight: n.status, Alive: n.checkAlive, Quarantine: quarantine{n.queue, n.tasks.Workers},
-		Sign: func(j jobs.Job) (receipt.Signed, error) {
-			r, err := receipt.Of(j, cfg.Name)
-			if err != nil {
-				return receipt.Signed{}, err
-			}
-			return r.Sign(signing)
-		},
-		NewID: n.newID, OpenOf: st.JobTable.OpenOf, KindStats: st.TaskTable, Limits: cfg.Limits, SpillDir: spill, Version: Version(), Log: parts.Log,
-		Keeper: n.authenticator(), Instances: n.fleet.Instances(), Programs: n.programs, Hosts: cfg.hosts(), Shared: cfg.Clients == ClientsAll, Peer: n.pair.Handler(),
-		Pair: n.pair, Node: cfg.Name, ReportHandlers: n.fleet.ReportHandlers, Scheduler: n.tasks.Cron, HasClient: n.keys.HasClient,
-	}
-	apiConfig.Proxies, _ = auth.ParseProxies(cfg.TrustedProxies) // checked by Validate
-	if n.fleet != nil {
-		apiConfig.Fleet = n.fleet
-	}
-	n.api = web.New(apiConfig)
-	for _, queries := range []map[string]peersync.QueryHandler{n.queue.Queries(), n.tasks.Queries(), n.browser.Queries(), n.api.Queries()} {
-		for topic, handler := range queries {
-			n.pair.HandleQuery(topic, handler)
+	b := newBuilder(cfg, parts)
+	for _, step := range []func() error{
+		b.openKeys,     // certificates and tokens
+		b.openPrograms, // the binaries that instances download
+		b.openDataDir,  // the store, and the files beside it
+		b.openListener, // the API's address
+		b.buildPair,    // replication
+		b.buildQueue,   // hash jobs
+		b.buildTasks,   // program jobs
+		b.buildFleet,   // the scheduler of workers
+		b.gossip,       // the address that the peer joins
+		b.buildStatus,  // snapshot, forecast and history
+		b.buildBrowser, // lists and bulk actions
+		b.buildAPI,     // routes for clients, workers and the peer
+		b.buildServers, // HTTP for the API and for profiles
+	} {
+		if err := step(); err != nil {
+			return nil, errors.Join(err, b.close())
 		}
 	}
-	n.server = &http.Server{Handler: n.local.attach(parts.LocalRuns, n), ErrorLog: slog.NewLogLogger(parts.Log.Handler(), slog.LevelDebug)}
-	web.Tune(n.server)
-	n.listener = n.api.Listener(n.listener, n.keys != nil)
-	if n.debug, err = newDebug(cfg.DebugListen); err != nil {
-		return nil, abort(err)
-	}
-	opened = true
-	return n, nil
+	return b.Node, nil
 }
 
 // The replication engine finds the last three interfaces by type assertion, so a missing method would go unnoticed.

@@ -55,10 +55,7 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 			}()
 			d.until("the scheduler names its limit", func() bool { st := f.Status(1); return len(st.Decisions) > 0 && st.Held+st.Paused != "" })
 			s := d.a.store
-			parts := status.StoreParts{
-				JobTable: s.JobTable, TaskTable: s.TaskTable, Leases: s.Leases, Blobs: s.Blobs,
-				Replica: s.Replica, Browser: s.Browser, Registry: s.Registry,
-			}
+			parts := s.Parts
 			reader := status.New(status.Config{Node: "a", Now: time.Now, Queue: d.a.queue, Store: parts, Pair: d.a.pair, Fleet: f.Status})
 			st, err := reader.Status(t.Context())
 			if err != nil {

@@ -18,7 +18,14 @@ import (
 // core's methods, such as Err, Now, Job and Counts.
 type Store struct {
 	*core
+	Parts
 
+	lock       *os.File
+	needsCheck atomic.Bool // Open deferred the integrity check after an unclean stop, which Run performs
+}
+
+// Parts is a store for its users, who neither run nor close it.
+type Parts struct {
 	JobTable    *JobTable
 	ResultQueue *ResultQueue
 	TaskTable   *TaskTable
@@ -27,9 +34,6 @@ type Store struct {
 	Replica     *Replica
 	Browser     *Browser
 	Registry    *Registry
-
-	lock       *os.File
-	needsCheck atomic.Bool // Open deferred the integrity check after an unclean stop, which Run performs
 }
 
 func newStore(dir string, lock *os.File, opt Options) *Store {

@@ -20,15 +20,6 @@ import (
 // sampleSize is the number of recent jobs from which durations and probable causes of failures are derived.
 const sampleSize = 50
 
-// StoreParts has the parts of the store that a Browser reads.
-type StoreParts struct {
-	TaskTable *store.TaskTable
-	Leases    *store.Leases
-	Blobs     *store.Blobs
-	Browser   *store.Browser
-	Registry  *store.Registry
-}
-
 // TaskParts has the parts of the service for program jobs that a Browser uses.
 type TaskParts struct {
 	Dispatcher *tasks.Dispatcher
@@ -39,7 +30,7 @@ type TaskParts struct {
 }
 
 type Config struct {
-	Store  StoreParts
+	Store  store.Parts
 	Commit *commit.Committer // over the same store
 	Queue  *queue.Queue
 	Tasks  TaskParts

@@ -33,10 +33,7 @@ func newFixture(t testing.TB) *fixture {
 	t.Cleanup(func() { _ = n.Store.Close() })
 	f.tasks = n.Tasks
 	f.Browser = New(Config{
-		Store: StoreParts{
-			TaskTable: n.Store.TaskTable, Leases: n.Store.Leases, Blobs: n.Store.Blobs,
-			Browser: n.Store.Browser, Registry: n.Store.Registry,
-		},
+		Store:  n.Store.Parts,
 		Tasks:  TaskParts{Dispatcher: n.Tasks.Dispatcher, Blobs: n.Tasks.Blobs, Workers: n.Tasks.Workers, Registrar: n.Tasks.Registrar, Runs: n.Tasks.Runs},
 		Commit: n.Commit, Queue: n.Queue,
 	})

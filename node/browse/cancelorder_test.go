@@ -33,11 +33,8 @@ func newGroupModel(t *testing.T, seed uint64) *groupModel {
 	m.afterCommit = m.leaseReady
 	s := m.Commit.Store
 	m.Queue = jobstest.Must(queue.New(queue.Config{
-		Store: queue.StoreParts{
-			JobTable: s.JobTable, ResultQueue: s.ResultQueue, TaskTable: s.TaskTable,
-			Replica: s.Replica, Browser: s.Browser, Registry: s.Registry,
-		},
-		Node: "a", Commit: m.Commit, Now: m.Commit.Now, Log: slog.New(slog.DiscardHandler),
+		Store: s.Parts,
+		Node:  "a", Commit: m.Commit, Now: m.Commit.Now, Log: slog.New(slog.DiscardHandler),
 		BeforeCancel: func(context.Context, []jobs.ID, bool) (func(), error) { return m.afterCommit, nil },
 	}, queue.Listen(&store.Options{})))
 	return m

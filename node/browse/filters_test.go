@@ -718,7 +718,7 @@ func TestAct_rescheduleIsUnavailableWhileBehind(t *testing.T) {
 	t.Cleanup(func() { _ = n.Store.Close() })
 	// This engine never runs, so it never reads its peer's feed.
 	n.Commit.Pair = peersync.New(peersync.Config{Node: "a", Join: []string{"127.0.0.1:0"}, Now: time.Now}, n.Store.Replica, nil)
-	b := New(Config{Store: StoreParts{Browser: n.Store.Browser}, Commit: n.Commit, Queue: n.Queue})
+	b := New(Config{Store: n.Store.Parts, Commit: n.Commit, Queue: n.Queue})
 	q := jobs.ListQuery{State: jobs.StateQueued, Filter: &jobs.Filter{Waiting: jobs.WaitRetrying}}
 	for _, isDry := range []bool{true, false} {
 		a, err := b.Act(t.Context(), api.ActionRequest{Do: api.DoReschedule, DryRun: isDry}, nil, q)

@@ -48,7 +48,7 @@ type Queue struct {
 
 	beforeCancel func(ctx context.Context, ids []jobs.ID, purge bool) (done func(), _ error)
 
-	store    StoreParts
+	store    store.Parts
 	pair     *peersync.Engine
 	commit   *commit.Committer
 	roster   *commit.Workers // the scheduler's orders for workers, and their quarantines
@@ -94,16 +94,6 @@ type workerInfo struct {
 	leasedAt time.Time // time of the first lease at this node
 }
 
-// StoreParts has the parts of the store that a Queue uses.
-type StoreParts struct {
-	JobTable    *store.JobTable
-	ResultQueue *store.ResultQueue
-	TaskTable   *store.TaskTable
-	Replica     *store.Replica
-	Browser     *store.Browser
-	Registry    *store.Registry
-}
-
 type Config struct {
 	Node string
 	// API is the host:port at which the peer and the workers reach this node.
@@ -111,7 +101,7 @@ type Config struct {
 	Retention time.Duration
 	// MinRetention, if not zero, is the age from which an ended job may be deleted to make room.
 	MinRetention time.Duration
-	Store        StoreParts
+	Store        store.Parts
 	// Commit must write to the same store as Store.
 	Commit *commit.Committer
 	Now    func() time.Time

@@ -31,10 +31,7 @@ func openQueue(t testing.TB, dir string, change func(*store.Options, *Config)) *
 	}
 	t.Cleanup(func() { _ = s.Close() }) // it may be closed already
 	pair := peersync.New(peersync.Config{Node: cfg.Node, Retention: cfg.Retention, MinRetention: cfg.MinRetention, CompareInterval: time.Hour, Now: cfg.Now, Log: cfg.Log}, s.Replica, l)
-	cfg.Store = StoreParts{
-		JobTable: s.JobTable, ResultQueue: s.ResultQueue, TaskTable: s.TaskTable,
-		Replica: s.Replica, Browser: s.Browser, Registry: s.Registry,
-	}
+	cfg.Store = s.Parts
 	cfg.Commit = &commit.Committer{Store: s, Pair: pair, Now: cfg.Now}
 	q, err := New(cfg, l)
 	if err != nil {

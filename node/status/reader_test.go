@@ -34,11 +34,8 @@ func newFixtureWith(t *testing.T, opt store.Options) *fixture {
 	t.Cleanup(func() { _ = n.Store.Close() })
 	f.tasks = n.Tasks
 	f.Reader = New(Config{
-		Store: StoreParts{
-			JobTable: n.Store.JobTable, TaskTable: n.Store.TaskTable, Leases: n.Store.Leases, Blobs: n.Store.Blobs,
-			Replica: n.Store.Replica, Browser: n.Store.Browser, Registry: n.Store.Registry,
-		},
-		Node: "a", Now: now, Queue: n.Queue, Pair: n.Commit.Pair, Kinds: f.tasks.Workers.Kinds, Offers: f.tasks.Workers.Offers,
+		Store: n.Store.Parts,
+		Node:  "a", Now: now, Queue: n.Queue, Pair: n.Commit.Pair, Kinds: f.tasks.Workers.Kinds, Offers: f.tasks.Workers.Offers,
 		Fleet: func(int) api.FleetStatus { return f.fleet }, Unfit: func(*jobs.Program, jobs.Needs) string { return "" },
 	})
 	return f

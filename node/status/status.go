@@ -28,17 +28,6 @@ const oldestCacheTTL = time.Second
 // shownDecisions is the number of recent scheduler decisions in a status.
 const shownDecisions = 5
 
-// StoreParts has the parts of the store that a Reader reads.
-type StoreParts struct {
-	JobTable  *store.JobTable
-	TaskTable *store.TaskTable
-	Leases    *store.Leases
-	Blobs     *store.Blobs
-	Replica   *store.Replica
-	Browser   *store.Browser
-	Registry  *store.Registry
-}
-
 type Config struct {
 	Node, Version string
 	Release       string
@@ -52,7 +41,7 @@ type Config struct {
 	Now           func() time.Time
 	Log           *slog.Logger
 	Queue         *queue.Queue
-	Store         StoreParts
+	Store         store.Parts
 	Pair          *peersync.Engine
 	// MaxContentBytes is the value of --max-content-bytes.
 	MaxContentBytes int64
@@ -93,7 +82,7 @@ type Config struct {
 type Reader struct {
 	cfg     Config
 	queue   *queue.Queue
-	store   StoreParts
+	store   store.Parts
 	pair    *peersync.Engine
 	history *history
 

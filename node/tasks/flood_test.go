@@ -31,10 +31,7 @@ func startShared(t *testing.T) *sharedNode {
 	f := start(t)
 	committer, _ := f.queue.Shared()
 	b := browse.New(browse.Config{
-		Store: browse.StoreParts{
-			TaskTable: f.store.TaskTable, Leases: f.store.Leases, Blobs: f.store.Blobs,
-			Browser: f.store.Browser, Registry: f.store.Registry,
-		},
+		Store:  f.store.Parts,
 		Tasks:  browse.TaskParts{Blobs: f.Blobs, Workers: f.Workers, Registrar: f.Registrar, Runs: f.Runs},
 		Commit: committer, Queue: f.queue,
 	})

@@ -106,7 +106,7 @@ func TestWorkers_aloneListsThePeersWorkersUntilItsReportExpires(t *testing.T) {
 
 func TestDispatcher_aloneLeasesASubmittedJobOnce(t *testing.T) {
 	s, cfg := openStore(t)
-	cfg.Store = StoreParts{TaskTable: s.TaskTable, Leases: s.Leases, Registry: s.Registry, Replica: s.Replica}
+	cfg.Store = s.Parts
 	catalog, peer := newCatalog(cfg), newPeerView(cfg)
 	dispatcher := newDispatcher(cfg, catalog, newWorkers(cfg, catalog, peer), peer)
 

@@ -16,20 +16,9 @@ import (
 // stepInterval is how often leases are checked for expiry.
 const stepInterval = 200 * time.Millisecond
 
-// StoreParts has the parts of the store that New distributes to the parts of a Tasks.
-type StoreParts struct {
-	JobTable  *store.JobTable
-	TaskTable *store.TaskTable
-	Leases    *store.Leases
-	Blobs     *store.Blobs
-	Replica   *store.Replica
-	Browser   *store.Browser
-	Registry  *store.Registry
-}
-
 // Config has the dependencies and settings of all parts.
 type Config struct {
-	Store   StoreParts
+	Store   store.Parts
 	Commit  *commit.Committer // must use the same store
 	Workers *commit.Workers
 	// OnPause is called after a pause has begun or ended. Pauses apply to hash jobs too.

@@ -44,19 +44,13 @@ func Open(tb testing.TB, dir string, opt store.Options, cfg tasks.Config) *Node 
 	pair := peersync.New(peersync.Config{Node: opt.Node, Now: opt.Now, Dispatcher: taskListener}, s.Replica, queueListener)
 	committer := &commit.Committer{Store: s, Pair: pair, Now: opt.Now}
 	q, err := queue.New(queue.Config{
-		Store: queue.StoreParts{
-			JobTable: s.JobTable, ResultQueue: s.ResultQueue, TaskTable: s.TaskTable,
-			Replica: s.Replica, Browser: s.Browser, Registry: s.Registry,
-		},
-		Node: opt.Node, Commit: committer, Now: opt.Now, Log: slog.New(slog.DiscardHandler),
+		Store: s.Parts,
+		Node:  opt.Node, Commit: committer, Now: opt.Now, Log: slog.New(slog.DiscardHandler),
 	}, queueListener)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	cfg.Store = tasks.StoreParts{
-		JobTable: s.JobTable, TaskTable: s.TaskTable, Leases: s.Leases, Blobs: s.Blobs,
-		Replica: s.Replica, Browser: s.Browser, Registry: s.Registry,
-	}
+	cfg.Store = s.Parts
 	cfg.Commit, cfg.Workers = q.Shared()
 	cfg.OnPause = q.FollowPauses
 	cfg.Max = 1 << 20

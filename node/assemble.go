@@ -1,0 +1,222 @@
+package node
+
+import (
+	"cmp"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/receipt"
+	"workmanager/jobs/store"
+	"workmanager/node/browse"
+	"workmanager/node/commit"
+	"workmanager/node/fleet"
+	"workmanager/node/keys"
+	"workmanager/node/queue"
+	"workmanager/node/status"
+	"workmanager/node/tasks"
+	peersync "workmanager/sync"
+	"workmanager/web"
+	"workmanager/web/auth"
+	"workmanager/web/client"
+)
+
+// builder has the steps of New, and what they pass to each other.
+type builder struct {
+	*Node
+	parts Parts
+
+	spillDir      string
+	receiptKey    ed25519.PrivateKey
+	committer     *commit.Committer
+	queueListener *queue.Listener
+	taskListener  *tasks.Listener
+}
+
+func newBuilder(cfg Config, parts Parts) *builder {
+	if parts.Now == nil {
+		parts.Now = time.Now
+	}
+	if parts.Log == nil {
+		parts.Log = slog.New(slog.DiscardHandler)
+	}
+	cfg.Limits.Conns = limitConns(cfg.Limits.Conns, parts.Log)
+	n := &Node{cfg: cfg, log: parts.Log, now: parts.Now, reload: parts.Reload, notifier: notifier{parts.Notify, parts.Watchdog}}
+	return &builder{Node: n, parts: parts}
+}
+
+// close releases what the steps have opened, after one has failed.
+func (b *builder) close() (err error) {
+	if b.pair != nil {
+		b.pair.Stop()
+	}
+	if b.listener != nil {
+		err = b.listener.Close()
+	}
+	if b.store != nil {
+		err = errors.Join(err, b.store.Close())
+	}
+	if b.programs != nil {
+		err = errors.Join(err, b.programs.Close())
+	}
+	return err
+}
+
+func (b *builder) openPrograms() (err error) {
+	b.programs, err = fleet.OpenPrograms(b.cfg.Binaries)
+	return err
+}
+
+func (b *builder) openDataDir() (err error) {
+	opt := store.Options{
+		Node: b.cfg.Name, Now: b.now, Limits: b.cfg.Limits, Log: b.log, DSN: b.parts.StoreDSN, Owner: b.parts.Owner,
+		KeepContents: b.cfg.KeepOutputs, KeepInputs: b.cfg.KeepInputs,
+		StatDisk: b.parts.statDisk, BeforeFeedRow: b.parts.beforeFeedRow,
+	}
+	opt.Journals = b.local.open(b.parts.LocalRuns)
+	b.queueListener, b.taskListener = queue.Listen(&opt), tasks.Listen(&opt)
+	b.queueListener.Committed = func(changed []jobs.Changed) { b.fleet.JobsChanged(changed) }
+	if b.store, err = b.openStore(opt); err != nil {
+		return err
+	}
+	b.spillDir = filepath.Join(b.cfg.DataDir, "tmp")
+	if err := errors.Join(os.RemoveAll(b.spillDir), os.MkdirAll(b.spillDir, 0o700)); err != nil {
+		return fmt.Errorf("create the directory for spooled responses: %w", err)
+	}
+	b.receiptKey, err = receiptKey(cmp.Or(b.cfg.Keys.Dir, b.cfg.DataDir)) // 'workmanager init' creates one key for both nodes
+	return err
+}
+
+func (b *builder) openListener() (err error) {
+	if b.listener, err = listen(b.cfg.Listen); err != nil {
+		return fmt.Errorf("listen on %s: %w", b.cfg.Listen, err)
+	}
+	if b.cfg.Advertise == "" {
+		b.cfg.Advertise = b.cfg.advertisedAddr(b.Addr())
+	}
+	b.checkCertificate(b.cfg.Advertise)
+	return nil
+}
+
+func (b *builder) buildPair() error {
+	if b.parts.dial == nil {
+		b.parts.dial = b.keys.Dialer()
+	}
+	b.pair = peersync.New(peersync.Config{
+		Node: b.cfg.Name, Cluster: b.cfg.Cluster, Join: b.cfg.Join, API: b.cfg.Advertise, Muted: b.cfg.GossipMuted,
+		Retention: b.cfg.Retention, MinRetention: b.cfg.MinRetention, CompareInterval: b.cfg.CompareInterval, Now: b.now, Log: b.log,
+		GossipKeys: b.keys.Gossip(), Dial: b.parts.dial, Protocol: b.parts.protocol, Dispatcher: b.taskListener,
+		SystemNow: b.parts.systemNow,
+	}, b.store.Replica, b.queueListener)
+	b.committer = &commit.Committer{Store: b.store, Pair: b.pair, Now: b.now}
+	return nil
+}
+
+func (b *builder) buildQueue() (err error) {
+	b.queue, err = queue.New(queue.Config{
+		Store: b.store.Parts,
+		Node:  b.cfg.Name, API: b.cfg.Advertise, Retention: b.cfg.Retention, MinRetention: b.cfg.MinRetention, Commit: b.committer, Now: b.now, Log: b.log,
+		TLS: b.keys != nil, CheckpointInterval: b.cfg.CheckpointInterval, AuditRate: b.cfg.AuditRate,
+		CacheEntries: b.cfg.CacheEntries, CacheApart: b.cfg.Clients == ClientsOwn,
+		Fleet: func() []byte { return b.fleet.Shared() }, BeforeCancel: b.local.cancel,
+	}, b.queueListener)
+	b.lastQueueStep = b.queue.SteppedAt
+	return err
+}
+
+func (b *builder) buildTasks() error {
+	_, workers := b.queue.Shared()
+	b.tasks = tasks.New(tasks.Config{
+		Store:  b.store.Parts,
+		Commit: b.committer, Workers: workers, OnPause: b.applyPauses, OnCancelRuns: b.local.cancelRuns,
+		Max: b.cfg.Limits.InputBytes, Inbox: b.cfg.Inbox, FleetRuns: b.cfg.Fleet.Runs, HasClient: b.keys.HasClient, Now: b.now, Log: b.log,
+		Cluster: b.cfg.Cluster, Retention: b.cfg.Retention,
+	}, b.taskListener)
+	return nil
+}
+
+func (b *builder) buildFleet() (err error) {
+	deps := fleet.Deps{
+		Node: b.cfg.Name, Cluster: b.cfg.Cluster, DataDir: b.cfg.DataDir, URL: b.ownURL(b.cfg.Advertise), Advertise: b.cfg.Advertise,
+		CAFile: cmp.Or(b.cfg.Keys.CA, filepath.Join(b.cfg.Keys.Dir, keys.CAFile)), Keys: b.keys, Programs: b.programs,
+		Backlog: b.queue, Tasks: fleetTasks{b.tasks.Catalog, b.tasks.Workers}, JobTable: b.store.JobTable, Pair: b.pair, Now: b.now, Log: b.log,
+	}
+	if b.parts.cloud != nil && b.cfg.Fleet.On() {
+		deps.Cloud = b.parts.cloud(b.cfg)
+	}
+	b.fleet, err = fleet.New(b.cfg.Fleet, deps)
+	return err
+}
+
+func (b *builder) buildStatus() error {
+	statusConfig := status.Config{
+		Store: b.store.Parts,
+		Node:  b.cfg.Name, Cluster: b.cfg.Cluster, Version: Version(), Release: client.Version,
+		ReceiptKey: b.receiptKey.Public().(ed25519.PublicKey), //nolint:forcetypeassert // documented by crypto/ed25519
+		StartedAt:  b.now(), Retention: b.cfg.Retention, MaxClientJobs: b.cfg.Limits.ClientShare(),
+		MaxStoreBytes: b.cfg.Limits.StoreBytes, MaxContentBytes: b.cfg.Limits.ContentBytes, PeerRoom: b.tasks.Dispatcher.PeerRoom, Log: b.log,
+		IsPrivate: b.cfg.Inbox != "" && strings.HasPrefix(b.cfg.Listen, "unix:"),
+		Now:       b.now, Queue: b.queue, Pair: b.pair, Fleet: b.fleet.Status, Unfit: b.fleet.Unfit, Kinds: b.tasks.Workers.Kinds, Offers: b.tasks.Workers.Offers,
+		Stall: b.fleet.Stall, FailingSchedules: b.tasks.Cron.Failing,
+		Unconfined: b.tasks.Workers.Unconfined, FleetUnconfined: b.parts.FleetUnconfined,
+		ProgramWorkers: b.tasks.Workers.AllWorkers, OtherOwners: b.tasks.Workers.OtherOwners, Exclusions: b.tasks.Workers.Exclusions, SetAside: b.tasks.Workers.SetAside,
+	}
+	if b.keys != nil {
+		statusConfig.Expiry = b.keys.Expiry
+	}
+	b.status = status.New(statusConfig)
+	return nil
+}
+
+func (b *builder) buildBrowser() error {
+	b.browser = browse.New(browse.Config{
+		Store:  b.store.Parts,
+		Tasks:  browse.TaskParts{Dispatcher: b.tasks.Dispatcher, Blobs: b.tasks.Blobs, Workers: b.tasks.Workers, Registrar: b.tasks.Registrar, Runs: b.tasks.Runs},
+		Commit: b.committer, Queue: b.queue, CorePrice: b.fleet.CorePrice,
+	})
+	return nil
+}
+
+func (b *builder) buildAPI() error {
+	registry := apiRegistry{b.tasks.Catalog, b.tasks.Registrar}
+	apiConfig := web.Config{
+		Queue: b.queue, Reader: b.queue, Leaser: b.queue, Tasks: apiTasks{b.tasks.Dispatcher, b.tasks.Blobs}, Registry: registry, Limiter: registry, Browser: b.browser,
+		Status: b.status, Insight: b.status, Alive: b.checkAlive, Quarantine: quarantine{b.queue, b.tasks.Workers},
+		Sign: func(j jobs.Job) (receipt.Signed, error) {
+			r, err := receipt.Of(j, b.cfg.Name)
+			if err != nil {
+				return receipt.Signed{}, err
+			}
+			return r.Sign(b.receiptKey)
+		},
+		NewID: b.newID, OpenOf: b.store.JobTable.OpenOf, KindStats: b.store.TaskTable, Limits: b.cfg.Limits, SpillDir: b.spillDir, Version: Version(), Log: b.log,
+		Keeper: b.authenticator(), Instances: b.fleet.Instances(), Programs: b.programs, Hosts: b.cfg.hosts(), Shared: b.cfg.Clients == ClientsAll, Peer: b.pair.Handler(),
+		Pair: b.pair, Node: b.cfg.Name, ReportHandlers: b.fleet.ReportHandlers, Scheduler: b.tasks.Cron, HasClient: b.keys.HasClient,
+	}
+	apiConfig.Proxies, _ = auth.ParseProxies(b.cfg.TrustedProxies) // checked by Validate
+	if b.fleet != nil {
+		apiConfig.Fleet = b.fleet
+	}
+	b.api = web.New(apiConfig)
+	for _, queries := range []map[string]peersync.QueryHandler{b.queue.Queries(), b.tasks.Queries(), b.browser.Queries(), b.api.Queries()} {
+		for topic, handler := range queries {
+			b.pair.HandleQuery(topic, handler)
+		}
+	}
+	return nil
+}
+
+func (b *builder) buildServers() (err error) {
+	b.server = &http.Server{Handler: b.local.attach(b.parts.LocalRuns, b.Node), ErrorLog: slog.NewLogLogger(b.log.Handler(), slog.LevelDebug)}
+	web.Tune(b.server)
+	b.listener = b.api.Listener(b.listener, b.keys != nil)
+	b.debug, err = newDebug(b.cfg.DebugListen)
+	return err
+}
