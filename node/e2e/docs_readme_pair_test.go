@@ -5,7 +5,6 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,21 +15,19 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
-// readmePair is a shell that runs the README's example of a pair, a few lines at a time.
+// readmePair runs the README's example of a pair.
 type readmePair struct {
-	t     *testing.T
-	dir   string // the working directory of the shell, the nodes and the workers
-	shell *harness.Process
-	stdin io.WriteCloser
-	lines []string // not yet run
-	a, b  *harness.Node
+	t            *testing.T
+	dir          string // the working directory of the commands and the workers
+	addrA, addrB string
+	env          []string // replaces the default ports and the number of CPUs
+	readme       string
 }
 
 // newReadmePair gives the example free ports and shorter jobs. The built binary stands in for "go build".
@@ -43,54 +40,86 @@ func newReadmePair(t *testing.T) *readmePair {
 	); err != nil {
 		t.Fatal(err)
 	}
-	addrA, addrB := jobstest.ReserveAddr(t), jobstest.ReserveAddr(t)
-	changes := strings.NewReplacer(
-		"127.0.0.1:5001", addrA, "127.0.0.1:7951", jobstest.ReserveAddr(t),
-		"127.0.0.1:5002", addrB, "127.0.0.1:7952", jobstest.ReserveAddr(t),
-		"go build .", "true", "--iterations 10M", "--iterations 100000",
-	)
-	for _, m := range harness.CodeBlock.FindAllStringSubmatch(harness.ReadText(t, "../../README.md"), -1) {
-		if strings.Contains(m[3], "--fleet process") {
-			p.lines = slices.Collect(strings.Lines(changes.Replace(m[3])))
-		}
+	p.addrA, p.addrB = jobstest.ReserveAddr(t), jobstest.ReserveAddr(t)
+	gossipA := jobstest.ReserveAddr(t)
+	p.env = []string{
+		"WORKMANAGER_LISTEN=" + p.addrA, "WORKMANAGER_NODE=http://" + p.addrA,
+		"WORKMANAGER_GOSSIP=" + gossipA, "WORKMANAGER_MAX_WORKERS=2",
 	}
+	p.readme = strings.NewReplacer(
+		"127.0.0.1:5001", p.addrB, "127.0.0.1:7946", gossipA, "127.0.0.1:7947", jobstest.ReserveAddr(t),
+		"--iterations 2M", "--iterations 100000",
+	).Replace(harness.ReadText(t, "../../README.md"))
 	t.Cleanup(func() {
 		for pid := range p.processes() {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited
 		}
 	})
-	p.shell = harness.LaunchBy(t, func(cmd *exec.Cmd) (err error) {
-		cmd.Dir = p.dir
-		cmd.WaitDelay = time.Second // after a failure, the nodes keep the shell's stdout open
-		if p.stdin, err = cmd.StdinPipe(); err != nil {
-			return err
-		}
-		return harness.StartHere(cmd)
-	}, "shell", "env", "TMPDIR="+p.dir, "bash", "-e")
-	p.a = &harness.Node{Process: p.shell, Addr: addrA, HTTP: &http.Client{}}
-	p.b = &harness.Node{Process: p.shell, Addr: addrB, HTTP: &http.Client{}}
 	return p
 }
 
-// runThrough runs the lines up to and including the next one that contains text.
-func (p *readmePair) runThrough(text string) {
+// start starts the command that contains text.
+func (p *readmePair) start(text string) *harness.Process {
 	p.t.Helper()
-	n := 1 + slices.IndexFunc(p.lines, func(line string) bool { return strings.Contains(line, text) })
-	if n == 0 {
-		p.t.Fatalf("no line has %q: %q", text, p.lines)
+	m := regexp.MustCompile("`(\\./workmanager [^`]*" + text + "[^`]*)`").FindStringSubmatch(p.readme)
+	if m == nil {
+		p.t.Fatalf("no command of the README has %q", text)
 	}
-	marker := "finished " + text
-	fmt.Fprintf(p.stdin, "%secho %s\n", strings.Join(p.lines[:n], ""), shellWord(marker))
-	p.lines = p.lines[n:]
-	harness.Poll(p.t, harness.UpTimeout, marker, func() string {
-		if !p.shell.Running() {
-			p.t.Fatalf("the shell exited before it had %s", marker)
-		}
-		if out := p.shell.Out.String(); !strings.Contains(out, marker) {
-			return "stdout: " + out
-		}
-		return ""
-	})
+	return harness.LaunchBy(p.t, func(cmd *exec.Cmd) error {
+		cmd.Dir = p.dir
+		cmd.Env = append(cmd.Env, p.env...)
+		return harness.StartHere(cmd)
+	}, text, "bash", "-c", "exec "+m[1])
+}
+
+// startNodes starts both nodes, and waits until they are in sync.
+func (p *readmePair) startNodes() (a, b *harness.Node) {
+	p.t.Helper()
+	a = &harness.Node{Process: p.start("data/a"), Addr: p.addrA, HTTP: &http.Client{}}
+	b = &harness.Node{Process: p.start("data/b"), Addr: p.addrB, HTTP: &http.Client{}}
+	for _, n := range []*harness.Node{a, b} {
+		harness.PollSlowly(p.t, harness.UpTimeout, n.Addr+" is in sync", func() string {
+			if out, err := exec.CommandContext(p.t.Context(), "curl", "-fsS", n.URL("/readyz?sync=true")).CombinedOutput(); err != nil {
+				return fmt.Sprintf("%v: %s", err, out)
+			}
+			return ""
+		})
+	}
+	return a, b
+}
+
+// enqueue submits the backlog, and returns the IDs of its jobs.
+func (p *readmePair) enqueue() []string {
+	p.t.Helper()
+	cmd := p.start("enqueue")
+	cmd.MustSucceed()
+	return strings.Fields(cmd.Out.String())
+}
+
+// interrupt stops a node as Ctrl-C does.
+func (p *readmePair) interrupt(n *harness.Node) {
+	p.t.Helper()
+	n.Signal(syscall.SIGINT)
+	n.MustSucceed()
+}
+
+// finish pulls the result of each file's job from n, stops n, and checks that no process is left.
+func (p *readmePair) finish(n *harness.Node, files, ids []string) {
+	p.t.Helper()
+	if len(ids) != len(files) {
+		p.t.Fatalf("got %d jobs for %d files", len(ids), len(files))
+	}
+	results := p.start("results")
+	for i, file := range files {
+		results.AwaitText(ids[i])
+		results.AwaitText(harness.Chain(harness.ReadText(p.t, file), 100000))
+	}
+	results.Signal(syscall.SIGINT)
+	results.Wait(harness.DownTimeout)
+	p.interrupt(n)
+	if left := p.processes(); len(left) > 0 {
+		p.t.Fatalf("processes are left after Ctrl-C: %v", left)
+	}
 }
 
 // processes returns the arguments of the example's live processes, by PID.
@@ -167,50 +196,61 @@ func (p *readmePair) awaitBusyScreens(n *harness.Node, open, completed int) {
 	p.awaitScreen(n, "status", fmt.Sprintf(`WORKERS\n *%d +%d +%d +0 +0 +2 cores`, open-running, running, completed))
 }
 
-// TestDocs_readmePair runs the README's example of a pair. Between its lines, it compares the screens of both nodes
-// with the jobs that were submitted and the processes that exist.
+// TestDocs_readmePair runs the README's example of a pair twice on the same data.
 func TestDocs_readmePair(t *testing.T) {
 	heavy(t)
-	harness.Need(t, false, "bash")
+	harness.Need(t, false, "bash", "curl")
 	p := newReadmePair(t)
 	files, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
-	p.runThrough(" enqueue ")
+	for _, isCached := range []bool{false, true} {
+		a, b := p.startNodes()
+		ids := p.enqueue()
+		harness.PollSlowly(t, harness.UpTimeout, "a worker is launched", func() string {
+			if !isCached && len(p.workers()) == 0 {
+				return "no worker process"
+			}
+			return ""
+		})
+		p.interrupt(b)
+		p.finish(a, files, ids)
+	}
+}
+
+// TestDocs_readmePairScreens compares the screens of the README's pair with the jobs that were submitted and the
+// processes that exist, before and after node a is killed.
+func TestDocs_readmePairScreens(t *testing.T) {
+	heavy(t)
+	harness.Need(t, false, "bash", "curl")
+	p := newReadmePair(t)
+	files, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
+	a, b := p.startNodes()
+	p.enqueue()
 
 	// These jobs never finish, so the counts are stable on a machine of any speed.
 	endless := make([]string, 40)
 	for i := range endless {
-		endless[i] = p.a.Enqueue(strconv.Itoa(i), 1e11)
+		endless[i] = a.Enqueue(strconv.Itoa(i), 1e11)
 	}
-	p.runThrough("working")
-	p.awaitBusyScreens(p.a, len(endless), len(files))
-	p.awaitBusyScreens(p.b, len(endless), len(files))
+	p.awaitBusyScreens(a, len(endless), len(files))
+	p.awaitBusyScreens(b, len(endless), len(files))
 
-	p.runThrough("kill -9")
-	p.awaitScreen(p.b, "status", `Node a has been down`)
+	a.Signal(syscall.SIGKILL)
+	p.awaitScreen(b, "status", `Node a has been down`)
 	harness.PollSlowly(t, harness.UpTimeout, "node b scales the fleet", func() string {
-		if last := p.fleet(p.b).Decisions[0]; !last.Leader {
+		if last := p.fleet(b).Decisions[0]; !last.Leader {
 			return "its last decision is: " + last.Why
 		}
 		return ""
 	})
-	p.awaitBusyScreens(p.b, len(endless), len(files))
+	p.awaitBusyScreens(b, len(endless), len(files))
 
-	p.screen(p.b, append([]string{"job", "cancel"}, endless...)...)
-	p.runThrough("job wait")
-	pulled := string(p.b.Must(http.StatusOK, "POST", "/pullCompleted?top=1000", nil).Body)
+	p.screen(b, append([]string{"job", "cancel"}, endless...)...)
+	pulled := string(b.Must(http.StatusOK, "POST", "/pullCompleted?top=1000", nil).Body)
 	for _, file := range files {
 		if !strings.Contains(pulled, harness.Chain(harness.ReadText(t, file), 100000)) {
 			t.Errorf("node b lacks the result for %s", file)
 		}
 	}
-	p.awaitScreen(p.b, "status", fmt.Sprintf(`WORKERS\n *0 +0 +%d +0 +%d `, len(files), len(endless)))
-
-	p.runThrough("kill $b")
-	if workers := p.workers(); len(workers)+len(p.lines) > 0 {
-		t.Errorf("at the end, the workers %v and the lines %q are left", workers, p.lines)
-	}
-	fmt.Fprintln(p.stdin, "wait $b; exit")
-	if code := p.shell.Wait(harness.DownTimeout); code != 0 {
-		t.Errorf("node b exited with code %d", code)
-	}
+	p.awaitScreen(b, "status", fmt.Sprintf(`WORKERS\n *0 +0 +%d +0 +%d `, len(files), len(endless)))
+	p.interrupt(b)
 }
