@@ -5,6 +5,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store"
 )
 
 // A wrong checkpoint is rolled back at both nodes. Neither a restarted home nor a peer after a
@@ -45,6 +46,11 @@ func TestPair_rollsBackWrongCheckpointAtBothNodes(t *testing.T) {
 				d.until("the row is taken back at "+s.cfg.Name, func() bool {
 					now, _, err := s.store.Job(t.Context(), j.ID)
 					return err == nil && now.Restarts == 1 && now.Checkpoint == trusted
+				})
+				// Until then, a restart or a takeover also discards the good worker's progress.
+				d.until("the quarantine is enforced at "+s.cfg.Name, func() bool {
+					stage, _, err := s.store.Replica.SweepStage(t.Context())
+					return err == nil && stage == store.SweepDone
 				})
 			}
 			s := d.a
