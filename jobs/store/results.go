@@ -90,20 +90,23 @@ func (s *ResultQueue) readAfter(ctx context.Context, q jobs.ResultsQuery, read f
 }
 
 const recentSQL = `
-SELECT v1, iterations, result, owner FROM jobs WHERE rseq IS NOT NULL AND rseq > ? AND purged = 0 AND home <> '' ORDER BY rseq`
+SELECT v1, iterations, result, owner, created_at, verified FROM jobs
+WHERE rseq IS NOT NULL AND rseq > ? AND purged = 0 AND home <> '' ORDER BY rseq`
 
-// Recent calls f with up to limit of the newest results, oldest first. Only V1, Iterations, Result, Owner
-// and Rank are set.
+// Recent calls f with up to limit of the newest results, oldest first. Only V1, Iterations, Result, Owner,
+// CreatedAt, Verified and Rank are set.
 func (s *ResultQueue) Recent(ctx context.Context, limit int, f func(jobs.Job)) error {
 	var v1, value, owner sql.RawBytes
+	var created int64
 	err := s.eachRow(ctx, recentSQL, func(r scanner) error {
 		j := jobs.Job{Rank: jobs.Completed}
-		if err := r.Scan(&v1, &j.Iterations, &value, &owner); err != nil {
+		if err := r.Scan(&v1, &j.Iterations, &value, &owner, &created, &j.Verified); err != nil {
 			return err
 		}
 		copy(j.V1[:], v1)
 		copy(j.Result[:], value)
 		j.Owner = string(owner)
+		j.CreatedAt = fromMicros(created)
 		f(j)
 		return nil
 	}, int64(s.ResultsHead())-int64(limit))

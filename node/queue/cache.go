@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -26,6 +27,8 @@ type cache struct {
 	perOwner     bool // results are not shared between owners
 	hits, misses atomic.Uint64
 	resumed      atomic.Uint64 // jobs that resumed from a shorter chain
+
+	predatesQuarantine func(time.Time) bool // called with mu held
 }
 
 const (
@@ -51,15 +54,25 @@ type chainKey struct {
 }
 
 type cacheEntry struct {
-	key   resultKey
-	value jobs.Value
-	used  bool
+	key       resultKey
+	value     jobs.Value
+	createdAt int64 // of the job, in Unix microseconds
+	verified  bool
+	used      bool
 }
 
 // newCache returns a cache of up to max results; 0 disables caching. With perOwner, results are not
 // shared between owners.
-func newCache(max int, perOwner bool) *cache {
-	return &cache{index: map[resultKey]int32{}, ends: map[chainKey][]uint64{}, max: max, perOwner: perOwner}
+func newCache(max int, perOwner bool, predatesQuarantine func(time.Time) bool) *cache {
+	return &cache{
+		index: map[resultKey]int32{}, ends: map[chainKey][]uint64{},
+		max: max, perOwner: perOwner, predatesQuarantine: predatesQuarantine,
+	}
+}
+
+// isSuspect reports whether a quarantined worker may have computed a result, which no new job may then use.
+func (c *cache) isSuspect(e *cacheEntry) bool {
+	return !e.verified && c.predatesQuarantine(time.UnixMicro(e.createdAt))
 }
 
 func (c *cache) status() api.CacheStatus {
@@ -83,7 +96,7 @@ func (c *cache) get(j jobs.Job) *jobs.Value {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i, ok := c.index[resultKey{c.chainOf(j), j.Iterations}]
-	if !ok {
+	if !ok || c.isSuspect(&c.ring[i]) {
 		c.misses.Add(1)
 		return nil
 	}
@@ -102,12 +115,13 @@ func (c *cache) prefix(j jobs.Job) (jobs.Progress, bool) {
 	key := c.chainOf(j)
 	ends := c.ends[key]
 	i, _ := slices.BinarySearch(ends, j.Iterations)
-	if i == 0 {
-		return jobs.Progress{}, false
+	for _, n := range slices.Backward(ends[:i]) {
+		if e := &c.ring[c.index[resultKey{key, n}]]; !c.isSuspect(e) {
+			c.resumed.Add(1)
+			return jobs.Progress{Done: n, Value: e.value}, true
+		}
 	}
-	n := ends[i-1]
-	c.resumed.Add(1)
-	return jobs.Progress{Done: n, Value: c.ring[c.index[resultKey{key, n}]].value}, true
+	return jobs.Progress{}, false
 }
 
 // addChainLength indexes a result by chain. c.mu must be held.
@@ -149,13 +163,14 @@ func (c *cache) put(j jobs.Job) {
 		return
 	}
 	w := resultKey{c.chainOf(j), j.Iterations}
+	entry := cacheEntry{key: w, value: j.Result, createdAt: j.CreatedAt.UnixMicro(), verified: j.Verified, used: true}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.dropped[w]; ok || c.allDropped {
 		return
 	}
 	if i, ok := c.index[w]; ok {
-		c.ring[i].value = j.Result // the verifier may have corrected the value
+		c.ring[i] = entry // the verifier may have corrected the value
 		return
 	}
 	if len(c.ring) < c.max {
@@ -169,7 +184,7 @@ func (c *cache) put(j jobs.Job) {
 		delete(c.index, old.key)
 		c.removeChainLength(old.key)
 	}
-	c.ring[c.next] = cacheEntry{key: w, value: j.Result, used: true}
+	c.ring[c.next] = entry
 	c.index[w] = int32(c.next)
 	c.addChainLength(w)
 	c.next++

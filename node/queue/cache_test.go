@@ -10,11 +10,13 @@ import (
 	"workmanager/jobs"
 )
 
+func noQuarantine(time.Time) bool { return false }
+
 // TestCacheModel compares the cache, with its bounds, with a list of all puts.
 func TestCacheModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for round := range 200 {
-		c := newCache(1+rng.IntN(60), round%2 == 1)
+		c := newCache(1+rng.IntN(60), round%2 == 1, noQuarantine)
 		known := map[resultKey]jobs.Value{} // ever put and not dropped
 		at := func(n uint64) jobs.Value { return jobs.Value{byte(n), byte(n >> 8), byte(n >> 16), 1} }
 		for range 300 {
@@ -88,7 +90,7 @@ func TestCacheModel(t *testing.T) {
 func BenchmarkCachePut(b *testing.B) {
 	for _, n := range []uint64{2, minPrefix} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			c := newCache(65_536, false)
+			c := newCache(65_536, false, noQuarantine)
 			var seed [8]byte
 			for i := range b.N {
 				seed[0], seed[1], seed[2] = byte(i), byte(i>>8), byte(i>>16)

@@ -126,8 +126,7 @@ func New(cfg Config, l *Listener) (*Queue, error) {
 	s := cfg.Store
 	q := &Queue{
 		node: cfg.Node, advertise: cfg.API, store: s, now: cfg.Now, log: cfg.Log,
-		cache: newCache(cfg.CacheEntries, cfg.CacheApart), checkpoint: cfg.CheckpointInterval,
-		retention: cfg.Retention, minRetention: cfg.MinRetention,
+		checkpoint: cfg.CheckpointInterval, retention: cfg.Retention, minRetention: cfg.MinRetention,
 		pair: cfg.Commit.Pair, commit: cfg.Commit,
 		scheme: "http://", fleetState: cfg.Fleet, beforeCancel: cfg.BeforeCancel,
 		stopping: make(chan struct{}), refill: make(chan struct{}, 1), takeOverSlot: make(chan struct{}, 1),
@@ -141,6 +140,7 @@ func New(cfg Config, l *Listener) (*Queue, error) {
 	q.pulls = pull.Node{Store: s.ResultQueue, Peer: q.pair, Now: q.now}
 	q.leasingBlocked = !q.pair.MayLease()
 	q.verifier = verify.New(verify.Config{Node: q.node, Rate: cfg.AuditRate, Now: q.now, Log: q.log}, s.JobTable, s.Replica, q, q.pair)
+	q.cache = newCache(cfg.CacheEntries, cfg.CacheApart, q.verifier.PredatesQuarantine)
 	q.roster = &commit.Workers{QuarantineList: q.verifier}
 	l.queue, l.host = q, q
 	return q, errors.Join(q.verifier.Restore(context.Background()), q.FollowPauses(context.Background()))

@@ -27,11 +27,10 @@ func (q *Queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.
 			}
 		}
 	}
-	predatesQuarantine := q.verifier.PredatesQuarantine()
 	return q.commit.Update(ctx, ids, ack, func(_ int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
 		j, opened := j.Retry(at())
 		// A quarantined worker may have reported the checkpoint.
-		if opened && j.Checkpoint.Done > 0 && predatesQuarantine(j) {
+		if opened && j.Checkpoint.Done > 0 && q.verifier.PredatesQuarantine(j.CreatedAt) {
 			j, _ = j.Distrust()
 		}
 		return j, opened

@@ -146,3 +146,49 @@ func TestSweep_noLeaseIsAdoptedUntilThePeerConfirms(t *testing.T) {
 		}
 	}
 }
+
+func TestQuarantine_newJobUsesNoEarlierResultUntilThatIsRecomputed(t *testing.T) {
+	for name, beforeLookup := range map[string]func(*verifiedQueue){
+		"running":   func(*verifiedQueue) {},
+		"restarted": (*verifiedQueue).restart,
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newVerifiedQueue(t, 0)
+			compute := func(worker string, isRight bool) jobs.Job {
+				j := jobstest.Fresh(t, minPrefix, 0)
+				if _, err := a.Enqueue(t.Context(), []jobs.Job{j}, jobs.AckDefault); err != nil {
+					t.Fatal(err)
+				}
+				a.reportAt(worker, a.leaseTo(worker), jobs.ReportValue, j.Iterations, isRight)
+				return j
+			}
+			// wantReuse checks a job that repeats j, and a longer one.
+			wantReuse := func(when string, j jobs.Job, want bool) {
+				t.Helper()
+				beforeLookup(a)
+				if err := a.preloadCache(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				var value jobs.Value
+				if want {
+					value = jobstest.ValueAt(j.V1, j.Iterations, true)
+				}
+				if got := a.withCachedProgress(j).Result; got != value {
+					t.Errorf("%s: a repeated job has the result %x, want %x", when, got[:], value[:])
+				}
+				j.Iterations++
+				if got := a.withCachedProgress(j).Checkpoint.Value; got != value {
+					t.Errorf("%s: a longer job resumes from %x, want %x", when, got[:], value[:])
+				}
+			}
+			spoiled := compute(a.node, false)
+			if err := a.OrderQuarantine(t.Context(), api.QuarantineAdd, a.node, "", ""); err != nil {
+				t.Fatal(err)
+			}
+			wantReuse("after the quarantine", spoiled, false)
+			a.check()
+			wantReuse("after the recomputation", spoiled, true)
+			wantReuse("for a later result", compute("honest", true), true)
+		})
+	}
+}

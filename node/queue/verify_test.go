@@ -101,7 +101,12 @@ func (a *verifiedQueue) want(l jobs.Lease, verified bool) {
 	if j.Rank != jobs.Completed || j.Result != jobstest.ValueAt(l.V1, l.Iterations, true) || j.Verified != verified {
 		a.t.Errorf("job %s is %v, its value right: %v, verified: %v; want completed, right, %v", j.ID, j.Rank, j.Result == jobstest.ValueAt(l.V1, l.Iterations, true), j.Verified, verified)
 	}
-	if v := a.cache.get(j); v == nil || *v != j.Result {
+	cached := a.cache.get(j)
+	if !verified && a.verifier.PredatesQuarantine(j.CreatedAt) {
+		if cached != nil {
+			a.t.Errorf("job %s: the cache returns an unverified value from before a quarantine", j.ID)
+		}
+	} else if cached == nil || *cached != j.Result {
 		a.t.Errorf("job %s: the cache has not the value of the row", j.ID)
 	}
 }

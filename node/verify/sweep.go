@@ -47,7 +47,7 @@ func (v *Verifier) sweepAfterUpgrade(ctx context.Context) error {
 	if len(v.rows) == 0 {
 		return nil
 	}
-	if err := v.host.Sweep(ctx, v.PredatesQuarantine()); err != nil {
+	if err := v.host.Sweep(ctx, func(j jobs.Job) bool { return v.PredatesQuarantine(j.CreatedAt) }); err != nil {
 		return err
 	}
 	return v.replica.SetSweepStage(ctx, store.SweepDone)
@@ -106,9 +106,11 @@ func (v *Verifier) EndSweep(ctx context.Context, sum jobs.QuarantineSum) error {
 	return v.advanceSweep(ctx, store.SweepDone, v.sweeps.swept) // swept changes only under saveMu
 }
 
-// PredatesQuarantine returns a test of whether a job was created before the latest quarantine took effect at both nodes.
-func (v *Verifier) PredatesQuarantine() func(jobs.Job) bool {
-	isSweeping := v.IsSweeping()
+// PredatesQuarantine reports whether t is before the latest quarantine took effect at both nodes.
+func (v *Verifier) PredatesQuarantine(t time.Time) bool {
+	if v.IsSweeping() {
+		return true
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	last := v.sweeps.confirmedAt
@@ -117,5 +119,5 @@ func (v *Verifier) PredatesQuarantine() func(jobs.Job) bool {
 			last = q.Since
 		}
 	}
-	return func(j jobs.Job) bool { return isSweeping || !j.CreatedAt.After(last) }
+	return !t.After(last)
 }
