@@ -55,7 +55,8 @@ func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []
 			median = slices.Sorted(slices.Values(k.means))[len(k.means)/2]
 		}
 		k.jobs, kinds[b.Kind] = all, k
-		if arrived > 0 || b.Handler != nil && all > b.Ended {
+		hasOpenHandlerJobs := b.Handler != nil && all > b.Ended
+		if arrived > 0 || hasOpenHandlerJobs {
 			k.activeAt = now
 		}
 		if len(b.Running) > 0 {

@@ -39,7 +39,8 @@ func (t Task) RecentTries() []Try {
 		if !try.Lost {
 			failures++
 		}
-		if failures > t.Failures || try.Lost && strings.HasSuffix(try.Error, "; "+LossHint) {
+		isFinalLoss := try.Lost && strings.HasSuffix(try.Error, "; "+LossHint)
+		if failures > t.Failures || isFinalLoss {
 			return t.Tries[i+1:]
 		}
 	}

@@ -46,7 +46,10 @@ type item[T any] struct {
 func (q *queue[T]) Len() int { return len(q.items) }
 func (q *queue[T]) Less(i, j int) bool {
 	a, b := q.items[i], q.items[j]
-	return a.key < b.key || a.key == b.key && a.order < b.order
+	if a.key != b.key {
+		return a.key < b.key
+	}
+	return a.order < b.order
 }
 func (q *queue[T]) Swap(i, j int) { q.items[i], q.items[j] = q.items[j], q.items[i] }
 func (q *queue[T]) Push(x any)    { q.items = append(q.items, x.(*item[T])) }
@@ -180,7 +183,10 @@ func (w *simulation) assignJobs() {
 	for w.queue.Len() > 0 {
 		var best *machine
 		for _, m := range w.alive {
-			if w.isWaiting(m) && (best == nil || w.isPreferred(m, best)) {
+			if !w.isWaiting(m) {
+				continue
+			}
+			if best == nil || w.isPreferred(m, best) {
 				best = m
 			}
 		}

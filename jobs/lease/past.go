@@ -192,8 +192,10 @@ func knownStart(start jobs.Progress, adopted bool) jobs.Progress {
 // value is accepted only under a lease granted since.
 func (t *Table) RolledBack(id jobs.ID) bool {
 	e := t.entries[id]
-	return e != nil && e.leaseHistory != nil && e.leaseHistory.rolledBack
+	return e != nil && e.isRolledBack()
 }
+
+func (e *entry) isRolledBack() bool { return e.leaseHistory != nil && e.leaseHistory.rolledBack }
 
 // Restarts returns how often a job of the table was rolled back, false if it is
 // not in the table.

@@ -225,7 +225,7 @@ const maxAvoided = 64
 // row's.
 func (t *Table) Adopt(now time.Time, ref jobs.LeaseRef, worker string, ttl time.Duration) bool {
 	e := t.entries[ref.ID]
-	if e == nil || e.holder != "" || e.leaseHistory != nil && e.leaseHistory.rolledBack || t.shouldAvoid(now, e, worker) {
+	if e == nil || e.holder != "" || e.isRolledBack() || t.shouldAvoid(now, e, worker) {
 		return false
 	}
 	if ref.Fence != e.fence { // the worker does not resume the job's latest lease here
@@ -512,7 +512,7 @@ func (t *Table) View(j jobs.Job) jobs.View {
 		return v
 	}
 	v.Done, v.Attempts = max(v.Done, t.Done(j.ID)), max(v.Attempts, e.attempts)
-	if e.leaseHistory != nil && e.leaseHistory.rolledBack {
+	if e.isRolledBack() {
 		v.Done = t.Done(j.ID)
 	}
 	if e.holder != "" {

@@ -17,7 +17,7 @@ func (t *Table) TakeForTransfer(now time.Time, to string, n int, minLeft uint64)
 		l := &t.waiting.queues[p]
 		for len(held) < n && len(l.byDeadline) > 0 && len(skipped) < maxSkipped {
 			// A rolled-back job is skipped too: its row's checkpoint is untrusted, so no node may resume from it.
-			if e := l.byDeadline[0].e; e.remaining() < minLeft || e.leaseHistory != nil && e.leaseHistory.rolledBack {
+			if e := l.byDeadline[0].e; e.remaining() < minLeft || e.isRolledBack() {
 				t.waiting.remove(e)
 				skipped = append(skipped, e)
 			} else {
@@ -25,7 +25,7 @@ func (t *Table) TakeForTransfer(now time.Time, to string, n int, minLeft uint64)
 			}
 		}
 		for len(held) < n && len(l.byLength) > 0 && len(skipped) < 2*maxSkipped {
-			if e := l.byLength[0]; e.leaseHistory != nil && e.leaseHistory.rolledBack {
+			if e := l.byLength[0]; e.isRolledBack() {
 				t.waiting.remove(e)
 				skipped = append(skipped, e)
 			} else {
