@@ -1726,7 +1726,8 @@ paths:
       description: |
         The feed has completed, failed and cancelled jobs, with their names, labels and errors. Start
         without `after`, and then send the `cursor` of each response as the next `after`. A cursor is
-        valid at both nodes. No job is skipped, but jobs may repeat after a change of node.
+        valid at both nodes. No job is skipped, except one whose output was lost and then restored from a
+        backup. Jobs may repeat after a change of node.
 
         A job appears again if it is retried and ends again, or if a late output completes it. So store
         jobs by `id`, and let `completed` win. A client gets only the jobs that it may read.

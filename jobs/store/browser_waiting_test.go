@@ -123,6 +123,7 @@ func TestFind_rareErrorExaminesBoundedNumberOfRetryingJobs(t *testing.T) {
 
 // BenchmarkFindWaiting times a first page with its counts among a million open jobs; a tenth with -short.
 // A tenth of the jobs are retrying, a tenth are scheduled, a tenth are in groups of 100, and a twentieth share one group.
+// A page with state=held, or with an error and state=retrying, scans the open jobs.
 func BenchmarkFindWaiting(b *testing.B) {
 	count := 1_000_000
 	if testing.Short() {

@@ -29,6 +29,7 @@ import (
 const lastRelease = "907c9abd"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
+// Migrating a million jobs needs about 90 MB of memory.
 const releaseWithSchema9 = "26caa0c4"
 
 // releaseWithoutEarlyDeletion is the last release without --min-retention.

@@ -16,7 +16,8 @@ import (
 )
 
 // This file submits the jobs of schedules. Both nodes submit each slot under the same ID, and the job's row
-// is the only record that the slot has fired.
+// is the only record that the slot has fired. If a clock jumps ahead, a slot therefore fires early, and does not fire
+// again at its proper time.
 
 const (
 	cronInterval = time.Second

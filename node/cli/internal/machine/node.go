@@ -60,7 +60,7 @@ func NodeCommand(ui *term.Terminal, hangup *term.Hangup) *cli.Command {
 			&cli.Float64Flag{Name: "audit-rate", Usage: "recompute this `FRACTION` of the work to verify workers; 0 disables audits", Value: def.AuditRate},
 			&cli.GenericFlag{Name: "max-data-bytes", Usage: "maximum `SIZE` of a hash job's data", Value: &term.Size{Bytes: def.Limits.DataBytes}, Category: term.GroupLimits},
 			&cli.GenericFlag{Name: "max-input-bytes", Usage: "maximum `SIZE` of a program job's input or output", Value: &term.Size{Bytes: def.Limits.InputBytes}, Category: term.GroupLimits},
-			&cli.GenericFlag{Name: "max-content-bytes", Usage: "maximum total `SIZE` of inputs and outputs; one client may use a quarter; 0 means half of the available disk space", Value: &term.Size{Bytes: def.Limits.ContentBytes}, Category: term.GroupLimits},
+			&cli.GenericFlag{Name: "max-content-bytes", Usage: "maximum total `SIZE` of inputs and outputs; one client may use a quarter; 0 means half of the available disk space, and an eighth of the disk for one client", Value: &term.Size{Bytes: def.Limits.ContentBytes}, Category: term.GroupLimits},
 			&cli.IntFlag{Name: "max-top", Usage: "return at most `N` results per pull", Value: def.Limits.Top, Category: term.GroupLimits},
 			&cli.IntFlag{Name: "max-batch-jobs", Usage: "accept at most `N` jobs per batch", Value: def.Limits.BatchJobs, Category: term.GroupLimits},
 			&cli.GenericFlag{Name: "max-line-bytes", Usage: "maximum `SIZE` of a line in a batch", Value: &term.Size{Bytes: int64(def.Limits.BatchLineBytes)}, Category: term.GroupLimits},

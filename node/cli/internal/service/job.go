@@ -24,7 +24,8 @@ func JobCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 	return &cli.Command{
 		Name:  "job",
 		Usage: "inspect, wait for, cancel, retry and list jobs",
-		Description: "An ID may be shortened to its last 8 digits, as on the dashboard, unless a job has that name.\n\n" +
+		Description: "An ID may be shortened to its last 8 digits, as on the dashboard, unless a job has that name.\n" +
+			"If several IDs match, a command that only reads takes the newest job.\n\n" +
 			"--node @own selects the private node, which has the jobs of your local runs. It is the\n" +
 			"default when no node listens at " + term.DefaultNode + ".",
 		Subcommands: withPrivateHint(private, append([]*cli.Command{
