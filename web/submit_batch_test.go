@@ -257,38 +257,40 @@ func (r *repeated) Read(p []byte) (n int, err error) {
 // groups are committed at once and end in any order.
 func TestBatch_order(t *testing.T) {
 	t.Parallel()
-	var busy, most atomic.Int64
-	var n atomic.Int64
+	var calls atomic.Int64
+	overtaken := make(chan struct{})
 	f := &fake{enqueue: func(_ context.Context, batch []jobs.Job, _ jobs.Ack) ([]jobs.Outcome, error) {
-		most.Store(max(most.Load(), busy.Add(1)))
-		defer busy.Add(-1)
-		if n.Add(1)%3 == 1 {
-			for range 50 {
-				runtime.Gosched()
-			}
+		switch calls.Add(1) {
+		case 1:
 			select {
-			case <-time.After(2 * time.Millisecond):
-			case <-t.Context().Done():
+			case <-overtaken:
+			case <-time.After(time.Minute):
+				t.Error("later groups were not committed while the first one waited")
 			}
+		case 3: // the second has had time to end
+			close(overtaken)
 		}
 		return accept(batch), nil
 	}}
 	s := serve(t, f.server(t))
+	iterations := func(line int) int {
+		if line < 3000 { // each of the first three groups must reach the queue
+			return 1
+		}
+		return line % 7 // each seventh is wrong
+	}
 	var b strings.Builder
 	for i := range 30_000 {
-		fmt.Fprintf(&b, `{"data":"aGVsbG8=","iterations":%d}`+"\n", i%7) // each seventh is wrong
+		fmt.Fprintf(&b, `{"data":"aGVsbG8=","iterations":%d}`+"\n", iterations(i))
 	}
 	got := replies(t, send(t, s, "POST", "/v1/jobs/batch", strings.NewReader(b.String())).body)
 	if len(got) != 30_000 {
 		t.Fatalf("%d replies", len(got))
 	}
 	for i, l := range got {
-		if l.Line != int64(i+1) || (l.Error != nil) != (i%7 == 0) {
+		if l.Line != int64(i+1) || (l.Error != nil) != (iterations(i) == 0) {
 			t.Fatalf("reply %d is %+v", i+1, l)
 		}
-	}
-	if m := most.Load(); m < 2 {
-		t.Errorf("at most %d groups were committed at once, want at least 2", m)
 	}
 }
 
