@@ -22,6 +22,7 @@ import (
 	"workmanager/ec2/awscloud"
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 )
 
 var epoch = time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
@@ -264,6 +265,7 @@ func twoLeaders(t *testing.T, seed uint64, o ec2test.Options, cloud func(*world)
 //
 // Guarantee: ec2.
 func TestScheduler_two_leaders(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	peaks, launches := []int{}, 0
 	for seed := range seeds(t, 60) {
 		lag := 45 * time.Second

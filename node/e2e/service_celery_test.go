@@ -103,6 +103,7 @@ func TestCelery_behavesAsOnRedis(t *testing.T) {
 		compareOnPair(t, celeryPython(t))
 	})
 	t.Run("sqlite", func(t *testing.T) {
+		tier.Soak(t) // the other tests of Celery keep their results in SQLite
 		t.Parallel()
 		compareOnOneNode(t, celeryPython(t))
 	})
