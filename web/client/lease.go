@@ -83,7 +83,16 @@ type lease struct {
 	progress atomic.Pointer[float64] // the fraction done, to send with the next renewal; nil once the nodes have it
 
 	isIgnored bool // the nodes ignored the final report, because the lease was lost
+
+	reportState atomic.Int32 // of a final report in a batch
 }
+
+// The values of lease.reportState.
+const (
+	reportUnsent = iota // also after a failure
+	reportInFlight
+	reportAccepted
+)
 
 func newLease(c *Client, ticket string, ttl time.Duration) lease {
 	return lease{c: c, ticket: ticket, path: "/v1/leases/" + url.PathEscape(ticket), ttl: ttl, receivedAt: time.Now()}

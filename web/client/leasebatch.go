@@ -80,10 +80,17 @@ func (c *Client) Renew(ctx context.Context, leases []*Lease, lost func(*Lease)) 
 		}
 		for _, l := range batch {
 			l.l.isWatched.Store(slices.Contains(out.Watched, l.l.ticket))
+			isRefused := slices.Contains(out.Refused, l.l.ticket)
+			if state := l.l.reportState.Load(); isRefused && state != reportUnsent { // the report has overtaken the renewal
+				if state == reportAccepted {
+					lost(l)
+				}
+				continue
+			}
 			// Renew a lease by itself in three cases. The batch failed, as it does at an earlier release, which lacks the
 			// route. The node refused this lease, and a single renewal also tries the other node. Or there is progress to
 			// report, which only a single renewal carries.
-			if err != nil || slices.Contains(out.Refused, l.l.ticket) || l.l.progress.Load() != nil {
+			if err != nil || isRefused || l.l.progress.Load() != nil {
 				renewing.Go(func() {
 					if isLeaseLost(l.l.renew(ctx)) {
 						lost(l)

@@ -190,6 +190,9 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 	r.setHeader(api.HeaderTiming, timings.String())
 	r.setHeader(api.HeaderUsage, usage)
 	r.setHeader(api.HeaderUnstarted, unstarted.String())
+	for _, report := range reports {
+		report.Lease.l.reportState.Store(reportInFlight)
+	}
 	err := c.postLines(ctx, r, text, len(reports), func(i int, l api.BatchLine) error {
 		if l.ID == "" && l.Error == nil {
 			return errNotANode
@@ -203,6 +206,13 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 		}
 		return nil
 	})
+	for i, report := range reports {
+		if err == nil && out[i] == nil {
+			report.Lease.l.reportState.Store(reportAccepted)
+		} else {
+			report.Lease.l.reportState.Store(reportUnsent)
+		}
+	}
 	if isTooLarge(err) && len(reports) > 1 {
 		return c.reportHalves(ctx, reports)
 	}

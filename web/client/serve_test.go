@@ -187,6 +187,39 @@ func TestServe_drainsBacklogInFewRequests(t *testing.T) {
 	}
 }
 
+// A renewal can overlap a batch of reports. The node then refuses every lease of that batch.
+func TestRenew_reportedLeaseIsNotRenewedAlone(t *testing.T) {
+	c := newNodeClient(t)
+	submitToK(t, c, client.Task{})
+	submitToK(t, c, client.Task{})
+	var transport countingTransport
+	worker := &client.Client{URLs: c.URLs, HTTP: &http.Client{Transport: &transport}}
+	taken, err := worker.TakeBatch(t.Context(), "k", client.WorkOptions{Worker: "w", Lease: time.Minute}, 2)
+	if err != nil || len(taken) != 2 {
+		t.Fatalf("%d leases, %v; want 2", len(taken), err)
+	}
+	reported, unreported := taken[0].Lease, taken[1].Lease
+	_, err = worker.ReportOwn(t.Context(), []client.OwnReport{{Lease: reported}})
+	jobstest.Check(t, err)
+
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := worker.ReportOwn(cancelled, []client.OwnReport{{Lease: unreported}}); err == nil {
+		t.Fatal("a report with a cancelled context succeeded")
+	}
+	jobstest.Check(t, unreported.Fail(t.Context(), client.Permanent(errors.New("ends the lease"))))
+
+	transport.requests.Store(0)
+	lost := make(chan *client.Lease, 2)
+	worker.Renew(t.Context(), []*client.Lease{reported, unreported}, func(l *client.Lease) { lost <- l })
+	if got := transport.requests.Load(); got != 2 {
+		t.Errorf("%d requests, want one for the batch and one for the lease whose report failed", got)
+	}
+	if len(lost) != 2 {
+		t.Errorf("%d leases have ended, want 2", len(lost))
+	}
+}
+
 func TestServe_cancellationAndShutdown(t *testing.T) {
 	c := newNodeClient(t)
 	started, ended, finish := make(chan bool, 3), make(chan bool, 3), make(chan struct{})
