@@ -26,7 +26,7 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "907c9abd"
+const lastRelease = "1cbd74df"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 // Migrating a million jobs needs about 90 MB of memory.
@@ -34,6 +34,9 @@ const releaseWithSchema9 = "26caa0c4"
 
 // releaseWithoutEarlyDeletion is the last release without --min-retention.
 const releaseWithoutEarlyDeletion = "35f7402f"
+
+// releaseWithoutOneQueue is the last release whose nodes each order their own hash jobs.
+const releaseWithoutOneQueue = "907c9abd"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -95,6 +98,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{releaseWithoutHeaders, schema10Features, []string{"--keep-inputs"}},
 		{releaseWithoutFairKinds, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutEarlyDeletion, releaseFeatures, []string{"--keep-inputs"}},
+		{releaseWithoutOneQueue, releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.commit, func(t *testing.T) {
 			t.Parallel()

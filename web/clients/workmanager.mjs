@@ -4170,4 +4170,4 @@ function quotePattern([opening, closing]) {
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.10.0";
+export const VERSION = "0.11.0";
