@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +27,18 @@ WHERE t.phase = 3 AND t.due BETWEEN ?1 AND ?3 AND (t.due > ?1 OR t.n > ?2) ORDER
 	maxYieldRest = 10 * time.Minute
 )
 
+// Outputs are deleted above these fractions of a limit, so that the limit itself refuses nothing.
+const (
+	// shareHighWater leaves a client a quarter of its share for the inputs of new jobs.
+	shareHighWater = 3.0 / 4
+	// roomHighWater is below three quarters, where the reserve begins and clients' quotas may shrink. See Blobs.quota.
+	roomHighWater = 2.0 / 3
+	// backupHighWater leaves room for the blobs that arrive while a backup is written.
+	backupHighWater = 9.0 / 10
+)
+
+func fractionOf(limit int64, fraction float64) int64 { return int64(float64(limit) * fraction) }
+
 type keptRow struct {
 	n, due, doneAt          int64
 	rank                    jobs.Rank
@@ -45,6 +58,8 @@ type outputBudget struct {
 	used   func() int64
 	costOf func(keptRow) int64 // the most that deleting the row's blobs can free
 }
+
+func (b outputBudget) isExceeded() bool { return b.used() > b.limit }
 
 // yieldState is what YieldOutputs remembers between calls.
 type yieldState struct {
@@ -67,12 +82,12 @@ type yieldCursor struct {
 }
 
 // outputBudgets returns the budgets, each somewhat below the limit that it protects. Those of the clients come first.
-func (s *Blobs) outputBudgets() (budgets []outputBudget) {
+func (s *Blobs) outputBudgets(u Usage) (budgets []outputBudget) {
 	space, err := s.files.Space()
 	if err != nil {
 		return nil
 	}
-	u, p := s.Usage(), s.Pressure()
+
 	for _, owner := range s.owners() {
 		used := func() int64 { return s.committedBytes(owner) }
 		ownBytes := func(k keptRow) int64 {
@@ -81,18 +96,20 @@ func (s *Blobs) outputBudgets() (budgets []outputBudget) {
 			}
 			return k.outputBytes + k.inputBytes
 		}
-		budgets = append(budgets, outputBudget{"share of client " + owner, s.share(space) / 4 * 3, used, ownBytes})
+		budgets = append(budgets, outputBudget{"share of client " + owner, fractionOf(s.share(space), shareHighWater), used, ownBytes})
 	}
+
+	p := s.Pressure()
 	if p.Files.Limit > 0 {
-		budgets = append(budgets, outputBudget{"room for files", p.Files.Limit / 3 * 2, s.files.Bytes, keptRow.fileBytes})
+		budgets = append(budgets, outputBudget{"room for files", fractionOf(p.Files.Limit, roomHighWater), s.files.Bytes, keptRow.fileBytes})
 	}
 	if p.Inodes.Limit > 0 {
 		inodes := func(k keptRow) int64 { return min(k.fileBytes(), 1) }
-		budgets = append(budgets, outputBudget{"inodes", p.Inodes.Limit * 2 / 3, s.files.Count, inodes})
+		budgets = append(budgets, outputBudget{"inodes", fractionOf(p.Inodes.Limit, roomHighWater), s.files.Count, inodes})
 	}
 	if space.Total > 0 && s.opt.Limits.ContentBytes == 0 {
 		largestBackup := (space.Total - space.BackupHeadroom()) / diskCopies
-		limit := largestBackup/10*9 - min(u.Used, u.Share) // rows yield beyond their share
+		limit := fractionOf(largestBackup, backupHighWater) - min(u.Used, u.Share) // rows yield beyond their share
 		budgets = append(budgets, outputBudget{"room for backups", limit, s.files.Bytes, keptRow.fileBytes})
 	}
 	return budgets
@@ -122,7 +139,18 @@ func (s *Leases) YieldOutputs(ctx context.Context, now time.Time, minimum time.D
 		}
 		clear(y.unlogged)
 	}
-	for _, b := range s.blobs.outputBudgets() {
+
+	usage := s.Usage()
+	budgets := s.blobs.outputBudgets(usage)
+	if !slices.ContainsFunc(budgets, outputBudget.isExceeded) {
+		return nil
+	}
+	// A limit adds the files to the free space, and is too low if files were deleted between the two readings.
+	if err := s.betweenCommits(ctx, func() { budgets = s.blobs.outputBudgets(usage) }); err != nil {
+		return err
+	}
+
+	for _, b := range budgets {
 		for _, isKeptLonger := range []bool{true, false} {
 			if isDone, err := s.yieldTo(ctx, b, isKeptLonger, now, minimum); !isDone {
 				return err
@@ -130,6 +158,15 @@ func (s *Leases) YieldOutputs(ctx context.Context, now time.Time, minimum time.D
 		}
 	}
 	return nil
+}
+
+// betweenCommits calls measure in the writer. Elsewhere, a deletion may already show in the rows but not yet in the
+// counters or the free space.
+func (s *Leases) betweenCommits(ctx context.Context, measure func()) error {
+	return s.write(ctx, 0, func(*writer) error {
+		measure()
+		return nil
+	})
 }
 
 // yieldTo continues a search, and reports whether the budget is met or the search has nothing left to delete.
@@ -140,10 +177,10 @@ func (s *Leases) yieldTo(ctx context.Context, b outputBudget, isKeptLonger bool,
 	search := yieldSearch{b.name, isKeptLonger}
 	endedBy, keep := micros(now.Add(-minimum)), s.opt.KeepContents.Microseconds()
 	for range maxYieldPages {
-		excess := b.used() - b.limit // measured again, since a shared blob is freed only with its last job
-		if excess <= 0 {
+		if !b.isExceeded() { // measured again, since a shared blob is freed only with its last job
 			return true, nil
 		}
+
 		at, lastDue := s.yield.cursors[search], endedBy+keep
 		if isKeptLonger {
 			soon := max(micros(s.opt.Now()), s.peerClock.Load()) + time.Minute.Microseconds()
@@ -160,6 +197,12 @@ func (s *Leases) yieldTo(ctx context.Context, b outputBudget, isKeptLonger bool,
 			}
 			return true, nil
 		}
+
+		// The page lacks the outputs that the peer has just deleted, so the excess is measured after it.
+		var excess int64
+		if err := s.betweenCommits(ctx, func() { excess = b.used() - b.limit }); err != nil {
+			return false, err
+		}
 		var rows []int64
 		for i := 0; i < len(page) && excess > 0; i++ {
 			k := page[i]
@@ -169,6 +212,7 @@ func (s *Leases) yieldTo(ctx context.Context, b outputBudget, isKeptLonger bool,
 				excess -= b.costOf(k)
 			}
 		}
+
 		n, err := s.changeInBackground(ctx, rows, func(w *writer, rows []int64) (int, error) {
 			return w.jobs.yieldOutputs(rows, endedBy, fromMicros(at.due))
 		})

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -23,18 +24,23 @@ type yieldStore struct {
 	now   time.Time
 	space disk.Space
 	log   strings.Builder
+
+	afterStat func() // called after each measurement of the disk
 }
 
 func newYieldStore(t *testing.T) *yieldStore {
-	s := &yieldStore{keptInputStore: keptInputStore{newQuotaStore(t)}, now: time.Now()}
+	s := &yieldStore{keptInputStore: keptInputStore{newQuotaStore(t)}, now: time.Now(), afterStat: func() {}}
 	s.space = disk.Space{Total: yieldDisk, Free: yieldDisk}
 	jobstest.Check(t, s.Close())
 	var err error
 	s.Store, err = Open(t.Context(), s.dir, Options{
 		Node: "a", DSN: "&_pragma=synchronous(OFF)", KeepContents: 24 * time.Hour,
-		Now:      func() time.Time { return s.now },
-		StatDisk: func(string) (disk.Space, error) { return s.space, nil },
-		Log:      slog.New(slog.NewTextHandler(&s.log, nil)),
+		Now: func() time.Time { return s.now },
+		StatDisk: func(string) (disk.Space, error) {
+			defer s.afterStat()
+			return s.space, nil
+		},
+		Log: slog.New(slog.NewTextHandler(&s.log, nil)),
 	})
 	jobstest.Check(t, err)
 	return s
@@ -95,6 +101,52 @@ func TestYieldOutputs_clientLosesOnlyItsOwnOldOutputs(t *testing.T) {
 			if !strings.Contains(s.log.String(), `outputs=6 limit="share of client ann"`) {
 				t.Errorf("the log lacks the deletion:\n%s", &s.log)
 			}
+		})
+	}
+}
+
+func TestYieldOutputs_countsThePeersDeletionDuringTheSearch(t *testing.T) {
+	s := newYieldStore(t)
+	own := s.run("ann", 11, yieldOutput)
+	s.yieldAfter(0)
+	s.now = s.now.Add(2 * time.Hour)
+
+	budget := s.Blobs.outputBudgets(s.Usage())[0]
+	used := budget.used
+	deleteAsPeer := sync.OnceFunc(func() { s.yieldAfter(0) })
+	budget.used = func() int64 {
+		defer deleteAsPeer()
+		return used()
+	}
+	_, err := s.Leases.yieldTo(t.Context(), budget, false, s.now, time.Hour)
+	jobstest.Check(t, err)
+	s.wantDeleted(own, 4)
+}
+
+func TestYieldOutputs_countsThePeersDeletionAfterAnyMeasurementOfTheDisk(t *testing.T) {
+	const excess = 4
+	for nth := range 6 {
+		t.Run(fmt.Sprint("measurement ", nth), func(t *testing.T) {
+			s := newYieldStore(t)
+			files := s.run("", 12, yieldOutput)
+			s.space.Free = 13 * yieldOutput
+
+			measurements := 0
+			deleteAsPeer := sync.OnceFunc(func() {
+				s.afterStat = func() {}
+				_, err := s.Leases.DropOutputs(t.Context(), files[:excess])
+				jobstest.Check(t, err)
+				s.space.Free += excess * yieldOutput
+			})
+			s.afterStat = func() {
+				measurements++
+				if measurements > nth && s.mu.TryLock() { // the peer's commit needs the writer
+					s.mu.Unlock()
+					deleteAsPeer()
+				}
+			}
+			jobstest.Check(t, s.Leases.YieldOutputs(t.Context(), s.now.Add(2*time.Hour), time.Hour))
+			s.wantDeleted(files, excess)
 		})
 	}
 }

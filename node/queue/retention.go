@@ -77,7 +77,8 @@ func (q *Queue) requestRoom(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// If the floor has just risen, the size includes jobs that are about to be deleted.
+	// If the floor has just risen, the size includes jobs that are about to be deleted. If the peer raises it later,
+	// nothing is deleted twice: only this goroutine deletes jobs, and the request is a time that counts from start.
 	if hasExpired, err := q.store.JobTable.HasEndedBefore(ctx, start); hasExpired || err != nil {
 		return err
 	}
