@@ -110,7 +110,7 @@ fi
 
 say shellcheck
 if command -v shellcheck >/dev/null 2>&1; then
-	shellcheck -x scripts/check scripts/apicheck scripts/package scripts/container/build scripts/packaging/*.sh scripts/*.sh scripts/setup/*.sh scripts/deploy/*.sh .ci/run .ci/install .ci/github-env node/e2e/testdata/guest/*
+	shellcheck -x scripts/check scripts/apicheck scripts/repeat scripts/package scripts/container/build scripts/packaging/*.sh scripts/*.sh scripts/setup/*.sh scripts/deploy/*.sh .ci/run .ci/install .ci/github-env node/e2e/testdata/guest/*
 	for stand in node/e2e/testdata/deploy/*; do
 		case $(head -n 1 "$stand") in '#!/bin/sh') shellcheck "$stand" ;; esac
 	done
