@@ -119,12 +119,13 @@ func newDeployerOnPlan(t *testing.T, region, plan string) *deployer {
 // socket where it is called; "" if it is none that can be loaded.
 func startAWSCLI(t *testing.T, script string, env []string) string {
 	t.Helper()
-	if err := exec.Command("python3", "-c", "import awscli").Run(); err != nil {
+	python := awsPython(t)
+	if python == "" {
 		t.Log("the AWS CLI cannot be loaded into Python: each call loads it anew, and the test takes minutes more")
 		return ""
 	}
 	sock := filepath.Join(t.TempDir(), "aws")
-	p := harness.Launch(t, "aws", append(append([]string{"env"}, env...), "python3", script, sock)...)
+	p := harness.Launch(t, "aws", append(append([]string{"env"}, env...), python, script, sock)...)
 	harness.Poll(t, 2*time.Minute, "the AWS CLI is loaded", func() string {
 		if !p.Running() {
 			t.Fatalf("the AWS CLI ended: %s", p.Log.String())
@@ -135,6 +136,26 @@ func startAWSCLI(t *testing.T, script string, env []string) string {
 		return ""
 	})
 	return sock
+}
+
+// awsPython returns an interpreter that can import the AWS CLI, or "" if there is none, as for AWS's own bundle.
+// It looks beside the CLI first, since .ci/install leaves that interpreter out of PATH.
+func awsPython(t *testing.T) string {
+	t.Helper()
+	aws, err := exec.LookPath("aws")
+	jobstest.Check(t, err)
+	aws, err = filepath.EvalSymlinks(aws)
+	jobstest.Check(t, err)
+
+	for _, python := range []string{filepath.Join(filepath.Dir(aws), "python3"), "python3"} {
+		if exec.CommandContext(t.Context(), python, "-c", "import awscli").Run() == nil {
+			return python
+		}
+	}
+	if strings.Contains(aws, "/workmanager-tools/") {
+		t.Fatalf("no Python can import %s, which .ci/install has supplied", aws)
+	}
+	return ""
 }
 
 var awsErrorLine = regexp.MustCompile(`An error occurred \((.+?)\).*?: (.*)`)
