@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/web"
 	"workmanager/web/api"
@@ -37,7 +38,10 @@ func TestFilters_revealNothingOfAnotherClient(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	o := startOwners(t, "own", func(cfg *node.Config) { cfg.Workers = 0 })
-	requests := filterRequests(t)
+	var requests []filterRequest
+	for chunk := range slices.Chunk(filterRequests(t), tier.Of(7, 1)) {
+		requests = append(requests, chunk[0])
+	}
 	askAll := func(who string) []string {
 		replies := make([]string, len(requests))
 		for i, r := range requests {

@@ -196,28 +196,28 @@ func TestPowerLoss(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	t.Run("full", func(t *testing.T) {
-		wrong, states := record(t, "", 3, 60).crashes(t, tier.Of(30, 10))
+		wrong, states := record(t, "", 3, 60).crashes(t, tier.Of(90, 10))
 		t.Logf("%d states", states)
 		for i, w := range wrong {
 			if i < 5 {
 				t.Error(w)
 			}
 		}
-		if want := tier.Of(40, 150); states < want {
+		if want := tier.Of(13, 150); states < want {
 			t.Errorf("%d states tried, want at least %d", states, want)
 		}
 	})
 	t.Run("first_start", func(t *testing.T) {
 		r := record(t, "", 3, 0)
 		r.ops = r.ops[:22] // until the WAL is in use
-		wrong, _ := r.crashes(t, 1)
+		wrong, _ := r.crashes(t, tier.Of(4, 1))
 		for _, w := range wrong {
 			t.Error(w)
 		}
 	})
 	for name, dsn := range map[string]string{"control_normal": "&_pragma=synchronous(NORMAL)", "control_off": "&_pragma=synchronous(OFF)"} {
 		t.Run(name, func(t *testing.T) {
-			wrong, states := record(t, dsn, 3, 60).crashes(t, tier.Of(80, 40))
+			wrong, states := record(t, dsn, 3, 60).crashes(t, tier.Of(120, 40))
 			t.Logf("%d of %d states have losses", len(wrong), states)
 			if len(wrong) < states/10 {
 				t.Errorf("%d of %d states have losses: the check finds too little", len(wrong), states)

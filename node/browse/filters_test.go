@@ -438,13 +438,14 @@ func TestFilters_matchModel(t *testing.T) {
 	params := append(slices.Sorted(maps.Keys(new(api.JobFilter).Params())), "error_key")
 	params = slices.DeleteFunc(params, func(name string) bool { return name == "state" })
 	isSoak := tier.IsSoak()
+	sparsity := tier.Of(200, 20)
 	for i, state := range []string{"", "queued", "leased", "completed", "failed", "cancelled", "retrying", "snoozed", "scheduled", "held"} {
 		t.Run(cmp.Or(state, "any"), func(t *testing.T) {
 			t.Parallel()
 			rng := rand.New(rand.NewPCG(72, uint64(i)))
 			var subsets []filterSubset
 			for set := range uint(1) << len(params) {
-				isSampled := bits.OnesCount(set) <= 1 || rng.IntN(20*bits.OnesCount(set)) < 2
+				isSampled := bits.OnesCount(set) <= 1 || rng.IntN(sparsity*bits.OnesCount(set)) < 2
 				if isSoak || isSampled {
 					subsets = append(subsets, filterSubset{subsetOf(params, set), isSampled})
 				}

@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 )
 
@@ -47,13 +48,17 @@ func TestOptions_inAnySpellingAreEqualAloneInABatchAndInTheFake(t *testing.T) {
 	n := startNode(t, func(*node.Config) {})
 	proxyURL, batches := startBatchCounter(t, n.url)
 	options := append(readExamples(t).Options, example{JSON: "key", Value: "order-7"})
+	stride := tier.Of(5, 1)
 	for _, c := range foreignClients {
 		d := c.start(t, proxyURL)
-		for _, e := range options {
+		for i, e := range options {
 			if e.mayBeRefusedBy(c.name + " alone") {
 				continue
 			}
-			for _, s := range e.spellings(c.name) {
+			for j, s := range e.spellings(c.name) {
+				if (i+j)%stride != 0 {
+					continue
+				}
 				t.Run(fmt.Sprintf("%s/%s=%s(%v)", c.name, e.JSON, s.typeName, s.value), func(t *testing.T) {
 					request := s.request("submit", e)
 					alone := d.call(t, request)

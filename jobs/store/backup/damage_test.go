@@ -287,7 +287,8 @@ func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 					offsets = append(offsets, at)
 				}
 			}
-			for _, at := range offsets {
+			for chunk := range slices.Chunk(offsets, tier.Of(5, 1)) {
+				at := chunk[0]
 				var want []string
 				isInBlob := false
 				for _, b := range sampleBlobs {
