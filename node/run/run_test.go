@@ -339,7 +339,10 @@ func testResume(t *testing.T, m *testbed) {
 		m.run(t, 1, cfg, "sh", "-c", "printf '%s ' {} >>log; cat {}/sub/f")
 		overwrite(t, "y/sub/f", "2")
 		m.run(t, 1, cfg, "sh", "-c", "printf '%s ' {} >>log; cat {}/sub/f")
-		expectFile(t, "log", "x y c y c ")
+		// At a node, c must first be reopened, so it does not wait for its turn.
+		if log := string(jobstest.Must(os.ReadFile("log"))); log != "x y c y c " && log != "x y c c y " {
+			t.Errorf("the jobs ran as %q, want all three, and then y and c", log)
+		}
 		expectFile(t, "y/copy", "2")
 	})
 	m.test(t, "large outputs wait for their turn and for a resume", func(t *testing.T) {
