@@ -17,18 +17,22 @@ func (p *planner) planLaunches() {
 		common = max(common, 1)
 		p.addReason("%s", p.programs.extraLaunchReason)
 	}
-	if common+missing == 0 {
+	p.launchesNeeded = common + missing
+	if p.launchesNeeded == 0 {
 		if p.out.Want > have {
 			p.addReason("nothing is launched for jobs that are only expected")
 		}
 		return
 	}
 
-	free := slices.Concat(restricted, pickFreeSlots(p.in.Slots, p.occupied, common))
+	free := slices.Concat(restricted, p.cfg.pickFreeSlots(p.in.Slots, p.occupied, common))
 	p.out.restricted = restricted
 	limits := p.launchLimits()
 	limits.add(HeldSlots, len(free), "no slot is usable: all are taken or in cooldown")
-	n := p.applyLimits(common+missing, limits)
+	n := p.applyLimits(p.launchesNeeded, limits)
+	if p.out.lacksType && len(restricted) > 0 {
+		p.makeRoom(limits)
+	}
 
 	if extra := min(n, have+n-max(p.out.Want, p.cfg.Min)); extra > 0 && p.programs.extraLaunchReason == "" && missing == 0 {
 		p.addReason("the boot time calls for %d more", extra)
@@ -49,7 +53,7 @@ func (p *planner) countLaunchesForWork(taken float64) int {
 
 	needed := ceil((p.out.Work - p.out.Capacity) / (p.lanes * max(p.cfg.minAge(), t-p.in.Boot).Seconds()))
 	// A machine that the open jobs leave empty would end at its idle timeout, and be launched again.
-	fillable := ceil(float64(p.in.Jobs)/p.lanes + max(0, p.programs.common.parallelism+taken-epsilon))
+	fillable := ceil(float64(p.in.Jobs)/p.lanes + max(0, p.programs.common.parallelism.max+taken-epsilon))
 	return min(needed, fillable-len(p.active))
 }
 
@@ -147,11 +151,13 @@ func (p *planner) launchCost() float64 {
 	return p.in.Price * max(p.cfg.minAge(), p.cfg.DrainTime(p.in.Boot)+p.in.Boot).Hours()
 }
 
-// pickFreeSlots returns the lowest n slots that are not occupied.
-func pickFreeSlots(slots []Slot, occupied map[int]bool, n int) []Slot {
+// pickFreeSlots returns the lowest n of the slots that are not occupied. A slot beyond the regular ones may be dearer,
+// so it only stands in for one that is missing from the list, and not for one that is occupied.
+func (c Config) pickFreeSlots(slots []Slot, occupied map[int]bool, n int) []Slot {
 	var out []Slot
-	for _, s := range slots {
-		if len(out) >= n {
+	for i, s := range slots {
+		isSpare := i >= c.Max && s.Slot >= c.regularSlots()
+		if len(out) >= n || isSpare {
 			break
 		}
 		if !occupied[s.Slot] {
@@ -159,4 +165,19 @@ func pickFreeSlots(slots []Slot, occupied map[int]bool, n int) []Slot {
 		}
 	}
 	return out
+}
+
+// makeRoom retires a machine of a full fleet, for jobs that none of its machines can run.
+func (p *planner) makeRoom(limits launchLimits) {
+	isObstacle := func(l launchLimit) bool { return l.allowed == 0 && l.held != HeldMax }
+	if len(p.active) != p.cfg.Max || p.alive > p.cfg.Max || slices.ContainsFunc(limits, isObstacle) {
+		return
+	}
+	for i, m := range slices.Backward(p.active) {
+		if m.Worker != nil && !p.hasLongProgram(m) && !p.programs.isAssigned[m] {
+			p.retire(m, "queued jobs need another type, and --max-workers is %d", p.cfg.Max)
+			p.active = slices.Delete(p.active, i, i+1)
+			return
+		}
+	}
 }

@@ -1,7 +1,9 @@
 package ec2
 
 import (
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -36,11 +38,58 @@ func (s *Scheduler) addOrder(id string, do Verb) {
 	s.wakeSoon()
 }
 
+// ReportSpotNotice records that EC2 is about to end an instance. That counts as an order to drain it.
+func (s *Scheduler) ReportSpotNotice(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.addSpotNotice(id)
+}
+
+func (s *Scheduler) addSpotNotice(id string) {
+	s.addOrder(id, Drain)
+	if o, ok := s.operatorOrders[id]; ok {
+		o.isInterrupted = true
+		s.operatorOrders[id] = o
+	}
+}
+
+// spotNotice marks an order in sharedState.Asked. Release 0.10.0 ignores it, and obeys the order.
+const spotNotice Verb = "notice"
+
+// formatOrders returns sharedState.Asked.
+func (s *Scheduler) formatOrders() (all []string) {
+	for _, id := range slices.Sorted(maps.Keys(s.operatorOrders)) {
+		o := s.operatorOrders[id]
+		all = append(all, id+" "+string(o.do))
+		if o.isInterrupted {
+			all = append(all, id+" "+string(spotNotice))
+		}
+	}
+	return all
+}
+
+// mergeOrders stores the result of formatOrders.
+func (s *Scheduler) mergeOrders(all []string) {
+	for _, text := range all {
+		id, do, _ := strings.Cut(text, " ")
+		if m := s.machines[id]; m != nil && m.isDead() {
+			continue
+		}
+		switch do := Verb(do); do {
+		case Drain, Terminate:
+			s.addOrder(id, do)
+		case spotNotice:
+			s.addSpotNotice(id)
+		}
+	}
+}
+
 // operatorOrder is a stored order. since is when this node stopped seeing both the order's instance and its worker. It is
 // zero while the node sees either.
 type operatorOrder struct {
-	do    Verb
-	since time.Time
+	do            Verb
+	since         time.Time
+	isInterrupted bool // see ReportSpotNotice
 }
 
 // maxOrders bounds the number of stored orders.
@@ -53,9 +102,11 @@ func (s *Scheduler) dropOldOrders(now time.Time) {
 		case m != nil && m.isDead():
 			delete(s.operatorOrders, id)
 		case m != nil || s.hasWorker(id):
-			s.operatorOrders[id] = operatorOrder{do: a.do}
+			a.since = time.Time{}
+			s.operatorOrders[id] = a
 		case a.since.IsZero():
-			s.operatorOrders[id] = operatorOrder{a.do, now}
+			a.since = now
+			s.operatorOrders[id] = a
 		case now.Sub(a.since) > registerLimit:
 			delete(s.operatorOrders, id)
 		}

@@ -15,6 +15,17 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return fmt.Sprintf("%s: %s", r.Code, r.Text) }
 
+// limit returns the Limit that describes the refusal to an operator.
+func (r *Refusal) limit() Limit {
+	switch r.Kind {
+	case Capacity:
+		return HeldSlots
+	case Quota:
+		return HeldQuota
+	}
+	return HeldRefused
+}
+
 // ServiceError is a server error of the cloud. The request may or may not have taken effect.
 type ServiceError struct{ Err error }
 

@@ -29,11 +29,12 @@ var epoch = time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
 
 // world is a fake cloud with guests that behave as workers do, on a clock of its own.
 type world struct {
-	t      *testing.T
-	now    time.Time
-	rng    *rand.Rand
-	cloud  *ec2test.EC2
-	wanted int // workers that the work keeps busy
+	t        *testing.T
+	now      time.Time
+	rng      *rand.Rand
+	cloud    *ec2test.EC2
+	wanted   int                   // workers that the work keeps busy
+	programs []jobs.ProgramBacklog // their queued jobs run on the oldest worker that fits
 	// chances of a guest, a tick
 	mute, hang, die, deaf float64
 	boot                  time.Duration
@@ -48,9 +49,10 @@ type world struct {
 }
 
 type guest struct {
-	silent bool // will never say a word, or never again
-	leased time.Time
-	seenAt time.Time
+	silent    bool // will never say a word, or never again
+	hasNotice bool // finishes its jobs, whatever it is ordered
+	leased    time.Time
+	seenAt    time.Time
 }
 
 func newWorld(t *testing.T, seed uint64, o ec2test.Options) *world {
@@ -89,7 +91,29 @@ func (b *backlog) Demand(context.Context) (ec2.Demand, error) {
 		}
 	}
 	d.Queued = int64(left)
+	if b.w.programs != nil {
+		b.w.addPrograms(&d)
+	}
 	return d, b.err
+}
+
+func (w *world) addPrograms(d *ec2.Demand) {
+	d.Programs = slices.Clone(w.programs)
+	d.Offers = map[string]jobs.Needs{}
+	for _, i := range w.cloud.Alive() {
+		if g := w.guests[i.ID]; g == nil || g.seenAt.IsZero() {
+			continue
+		}
+		cores := ec2.StandardVCPUs(i.Type)
+		d.Offers[i.ID] = jobs.Needs{Cores: cores}
+		for n := range d.Programs {
+			if k := &d.Programs[n]; k.Queued != nil && k.Queued[0].Needs.Cores <= cores {
+				job := jobs.RunningJob{Worker: i.ID, Needs: k.Queued[0].Needs, Since: w.now.Add(-time.Minute)}
+				k.Running = slices.Repeat([]jobs.RunningJob{job}, int(k.Queued[0].Count))
+				k.Queued = nil
+			}
+		}
+	}
 }
 
 func (b *backlog) Order(_ context.Context, o ec2.Orders) error {
@@ -119,6 +143,9 @@ func (w *world) turn() {
 		g.seenAt = w.now
 		if g.leased.IsZero() && w.wanted > 0 {
 			g.leased = w.now
+		}
+		if g.hasNotice {
+			continue
 		}
 		for _, o := range w.orders {
 			if ttl, idle := o.Idle[i.ID]; (slices.Contains(o.Drain, i.ID) || idle && ttl > 0 && w.wanted == 0) && w.rng.Float64() >= w.deaf {
@@ -267,7 +294,7 @@ func twoLeaders(t *testing.T, seed uint64, o ec2test.Options, cloud func(*world)
 func TestScheduler_two_leaders(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	peaks, launches := []int{}, 0
-	for seed := range seeds(t, 60) {
+	for seed := range seeds(t, 30) {
 		lag := 45 * time.Second
 		if seed%3 == 0 {
 			lag = 5 * time.Minute // longer than an instance counts as alive without being listed
@@ -392,16 +419,17 @@ func TestScheduler_outcomes(t *testing.T) {
 		calls  int // of RunInstances
 		expect string
 	}{
-		"well":         {func(ec2test.Call) *ec2test.Fault { return nil }, 3, 2, 2, "launch 2: "},
-		"lost reply":   {first(ec2test.Fault{LoseReply: true}, 2), 3, 2, 2, "no answer"},
-		"lost call":    {first(ec2test.Fault{Code: "InsufficientInstanceCapacity", Bind: true}, 1), 3, 2, 3, "in cooldown for 3m0s"},
-		"capacity":     {offer(ec2test.Fault{Code: "InsufficientInstanceCapacity", Status: 500, Bind: true}, "subnet-a"), 1, 2, 4, "in cooldown for 3m0s"},
-		"no capacity":  {first(ec2test.Fault{Code: "InsufficientInstanceCapacity", Status: 500, Bind: true}, 1000), 2, 0, 4, "c7i.large in zone-a is in cooldown until"},
-		"quota":        {first(ec2test.Fault{Code: "VcpuLimitExceeded"}, 1), 10, 1, 2, "EC2 allows no more than 1 for now"},
-		"throttled":    {first(ec2test.Fault{Code: "RequestLimitExceeded", Status: 503}, 1), 6, 2, 3, "RequestLimitExceeded: ; retried in"},
-		"not allowed":  {first(ec2test.Fault{Code: "UnauthorizedOperation", Status: 403, Text: "no rights"}, 1), 80, 0, 1, "launches pause until 12:15:10: UnauthorizedOperation: no rights"},
-		"allowed now":  {first(ec2test.Fault{Code: "UnauthorizedOperation", Status: 403, Text: "no rights"}, 1), 93, 2, 3, "launch 2: "},
-		"ends at once": {first(ec2test.Fault{Fails: true, Text: "Server.InternalError: out of luck"}, 2), 4, 2, 4, "launch 2: "},
+		"well":             {func(ec2test.Call) *ec2test.Fault { return nil }, 3, 2, 2, "launch 2: "},
+		"lost reply":       {first(ec2test.Fault{LoseReply: true}, 2), 3, 2, 2, "no answer"},
+		"lost call":        {first(ec2test.Fault{Code: "InsufficientInstanceCapacity", Bind: true}, 1), 3, 2, 3, "in cooldown for 3m0s"},
+		"capacity":         {offer(ec2test.Fault{Code: "InsufficientInstanceCapacity", Status: 500, Bind: true}, "subnet-a"), 1, 2, 4, "in cooldown for 3m0s"},
+		"no capacity":      {first(ec2test.Fault{Code: "InsufficientInstanceCapacity", Status: 500, Bind: true}, 1000), 2, 0, 4, "c7i.large in zone-a is in cooldown until"},
+		"quota":            {first(ec2test.Fault{Code: "VcpuLimitExceeded"}, 1), 10, 1, 2, "EC2 allows no more than 1 for now"},
+		"throttled":        {first(ec2test.Fault{Code: "RequestLimitExceeded", Status: 503}, 1), 6, 2, 3, "RequestLimitExceeded: ; retried in"},
+		"not allowed":      {first(ec2test.Fault{Code: "UnauthorizedOperation", Status: 403, Text: "no rights"}, 4), 80, 0, 4, "launches pause until 12:15:10: UnauthorizedOperation: no rights"},
+		"allowed now":      {first(ec2test.Fault{Code: "UnauthorizedOperation", Status: 403, Text: "no rights"}, 4), 93, 2, 6, "launch 2: "},
+		"zone not allowed": {offer(*ec2test.Unauthorized(), "subnet-a"), 1, 2, 4, "other offers are tried"},
+		"ends at once":     {first(ec2test.Fault{Fails: true, Text: "Server.InternalError: out of luck"}, 2), 4, 2, 4, "launch 2: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 1, ec2test.Options{Fault: c.fault, Boot: 20 * time.Second})

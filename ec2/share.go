@@ -48,8 +48,9 @@ type sharedState struct {
 	Pause     string    `json:"why,omitempty"` // the leader's pauseReason; an older release reads only the two fields above
 	Readiness readiness `json:"launch,omitempty"`
 
-	StalledBy  Limit `json:"stall,omitempty"` // the leader's Stall.Limit
-	NextLaunch int   `json:"next,omitempty"`  // seconds until the leader's hourly limit allows a launch
+	StalledBy  Limit  `json:"stall,omitempty"`   // the leader's Stall.Limit
+	Refusal    string `json:"refusal,omitempty"` // the leader's Stall.Refusal
+	NextLaunch int    `json:"next,omitempty"`    // seconds until the leader's hourly limit allows a launch
 
 	Decision *sharedDecision `json:"decision,omitempty"` // only from a leader, and not from an older release
 
@@ -125,9 +126,7 @@ func (s *Scheduler) Share(now time.Time, current ...Worker) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := sharedState{Pauses: s.paused.toggles, Handlers: s.cfg.Runs.Handlers(), Versions: maps.Clone(s.versions), Readiness: s.readiness()}
-	for k := range s.ledger.slots {
-		out.Marks = append(out.Marks, s.ledger.slots[k].gen)
-	}
+	out.Marks = s.ledger.marks()
 	s.shareRollouts(now, &out)
 	// unlisted has the workers on machines that this node does not see, but the peer may.
 	var unlisted []string
@@ -145,9 +144,7 @@ func (s *Scheduler) Share(now time.Time, current ...Worker) []byte {
 	}
 	slices.Sort(out.Workers)
 	slices.Sort(unlisted)
-	for _, id := range slices.Sorted(maps.Keys(s.operatorOrders)) {
-		out.Asked = append(out.Asked, id+" "+string(s.operatorOrders[id].do))
-	}
+	out.Asked = s.formatOrders()
 	if out.Leads = s.leading; s.leading {
 		out.Drain = s.orders.Drain
 		out.Decision = s.shareDecision()
@@ -155,7 +152,7 @@ func (s *Scheduler) Share(now time.Time, current ...Worker) []byte {
 		out.FreePlan = pause == freePlanPause
 		out.Unverified = pause == unverifiedPause
 		out.Pause = fmt.Sprintf("%.*s", maxPauseLength, pause)
-		out.StalledBy = s.stalledBy(now)
+		out.StalledBy, out.Refusal = s.stalledBy(now)
 		out.NextLaunch = int(max(s.nextLaunchAt().Sub(now), 0).Seconds())
 		for id, ttl := range s.orders.Idle {
 			out.Idle = append(out.Idle, fmt.Sprintf("%s %d", id, int(ttl.Seconds())))
@@ -172,6 +169,8 @@ func (s *Scheduler) Share(now time.Time, current ...Worker) []byte {
 		// The state is too large, which can happen because long names hardly compress. Drop the least important part and
 		// retry.
 		switch {
+		case len(out.Marks) > 2*MaxWorkers: // the peer also learns generations from EC2
+			out.Marks = out.Marks[:max(len(out.Marks)/2, 2*MaxWorkers)]
 		case out.Decision != nil:
 			out.Decision = nil
 		case out.Versions.dropText():
@@ -220,7 +219,7 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 		s.peer.pause = in.Pause
 	}
 	s.peer.readiness = in.Readiness
-	s.peer.stalledBy = in.StalledBy
+	s.peer.stalledBy, s.peer.refusal = in.StalledBy, in.Refusal
 	s.peer.nextLaunchAt = time.Time{}
 	if in.NextLaunch > 0 {
 		s.peer.nextLaunchAt = now.Add(time.Duration(min(in.NextLaunch, maxSeconds)) * time.Second)
@@ -238,12 +237,7 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 		s.paused.toggles = in.Pauses
 		s.wakeSoon()
 	}
-	for _, text := range in.Asked {
-		id, do, _ := strings.Cut(text, " ")
-		if m := s.machines[id]; (m == nil || !m.isDead()) && (Verb(do) == Drain || Verb(do) == Terminate) {
-			s.addOrder(id, Verb(do))
-		}
-	}
+	s.mergeOrders(in.Asked)
 	if in.Leads {
 		peerOrders := in.orders()
 		if !slices.Equal(peerOrders.Drain, s.peer.orders.Drain) || !maps.Equal(peerOrders.Idle, s.peer.orders.Idle) {
@@ -276,12 +270,8 @@ func (s *Scheduler) Save() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := savedState{Pauses: s.paused.toggles, Boot: s.est.boot.Round(time.Second), Lanes: s.est.lanes, Rate: roundToTwoDigits(s.est.rate), Bill: s.bill.save(), Versions: s.versions}
-	for k := range s.ledger.slots {
-		m.Marks = append(m.Marks, s.ledger.slots[k].gen)
-	}
-	for _, id := range slices.Sorted(maps.Keys(s.operatorOrders)) {
-		m.Asked = append(m.Asked, id+" "+string(s.operatorOrders[id].do))
-	}
+	m.Marks = s.ledger.marks()
+	m.Asked = s.formatOrders()
 	b, err := json.Marshal(m)
 	// Encoding cannot fail, because JSON supports every field.
 	if err != nil {
@@ -315,12 +305,7 @@ func (s *Scheduler) Restore(b []byte) error {
 	if s.cfg.Runs.Handlers() {
 		s.versions.merge(m.Versions)
 	}
-	for _, text := range m.Asked {
-		id, do, _ := strings.Cut(text, " ")
-		if v := Verb(do); v == Drain || v == Terminate {
-			s.addOrder(id, v)
-		}
-	}
+	s.mergeOrders(m.Asked)
 	if m.Boot >= s.cfg.MinBoot && m.Boot <= s.cfg.MaxBoot {
 		s.est.boot = m.Boot
 	}

@@ -65,7 +65,7 @@ func (p *planner) machineFor(k *Program) *Machine {
 // holdForHourlyLimit returns the least time that a spare worker stays, so that shrinking does not spend the launches that
 // a later burst needs. It is 0 far from the limit, and once the work has ended.
 func (p *planner) holdForHourlyLimit() time.Duration {
-	hasWork := p.hasStream || p.in.Jobs+p.programs.queued > 0 || p.programs.running > 0
+	hasWork := p.hasStream || p.in.Jobs+p.programs.queued > 0 || p.programs.running.max > 0
 	if !hasWork || p.cfg.HourLimit() == 0 || p.cfg.Max == 0 {
 		return 0
 	}

@@ -1,6 +1,7 @@
 package ec2
 
 import (
+	"slices"
 	"time"
 
 	"workmanager/jobs"
@@ -28,9 +29,9 @@ func (p *planner) removeUnusable() {
 // endIfUnusable applies the first rule that ends a machine. Like each rule, it reports whether the machine is ending.
 func (p *planner) endIfUnusable(m *Machine, holders map[int]string) bool {
 	if m.Foreign {
-		return p.endForeign(m)
+		return p.endForeign(m) || p.endOverBudget(m)
 	}
-	return p.endOrdered(m) || p.endLost(m) || p.endObsolete(m, holders)
+	return p.endOrdered(m) || p.endOverBudget(m) || p.endLost(m) || p.endObsolete(m, holders)
 }
 
 // endForeign drains a process of the other node, which this node cannot terminate.
@@ -47,7 +48,7 @@ func (p *planner) endForeign(m *Machine) bool {
 	return true
 }
 
-// endOrdered carries out an end that an operator, a quarantine or an earlier decision has ordered.
+// endOrdered carries out an end that an operator, EC2, a quarantine or an earlier decision has ordered.
 func (p *planner) endOrdered(m *Machine) bool {
 	switch {
 	case m.Ending:
@@ -56,17 +57,35 @@ func (p *planner) endOrdered(m *Machine) bool {
 		p.addAction(Terminate, m, OperatorPause)
 	case m.State == Stopped:
 		p.addAction(Terminate, m, "it is stopped, and its volume still costs money")
-	case m.Quarantined != "":
+	case m.Quarantined != "" && !p.isBudgetSpent():
 		p.endQuarantined(m)
 	case !m.DrainAt.IsZero():
-		if p.now.Sub(m.DrainAt) >= p.cfg.Scaled(drainLimit) {
+		if p.now.Sub(m.DrainAt) >= p.drainLimit(m) {
 			p.addAction(Terminate, m, "it was ordered to drain %s ago and still runs", seconds(p.now.Sub(m.DrainAt)))
 		}
+	case m.Interrupted:
+		p.addAction(Drain, m, "its worker has a Spot notice")
 	case m.Ordered == Drain:
 		p.addAction(Drain, m, OperatorPause)
 	default:
 		return false
 	}
+	return true
+}
+
+func (p *planner) drainLimit(m *Machine) time.Duration {
+	if m.Interrupted {
+		return drainLimit // its jobs may use the whole notice, which no TimeScale shortens
+	}
+	return p.cfg.Scaled(drainLimit)
+}
+
+// endOverBudget retires any machine once the budget is spent.
+func (p *planner) endOverBudget(m *Machine) bool {
+	if !p.isBudgetSpent() {
+		return false
+	}
+	p.retire(m, "the day's budget of $%.2f is spent", max(0, p.cfg.BudgetPerDay))
 	return true
 }
 
@@ -91,7 +110,7 @@ func (p *planner) endLost(m *Machine) bool {
 	return true
 }
 
-// endObsolete retires a working machine that the fleet may no longer have, and otherwise enters it in holders.
+// endObsolete retires a machine that is too old, or whose slot already has an entry in holders.
 func (p *planner) endObsolete(m *Machine, holders map[int]string) bool {
 	if other, isTaken := holders[m.Slot]; isTaken && m.Slot >= 0 && p.mayRetire(m) {
 		p.retire(m, "slot %d belongs to %s, which is older", m.Slot, other)
@@ -99,17 +118,25 @@ func (p *planner) endObsolete(m *Machine, holders map[int]string) bool {
 	}
 	holders[m.Slot] = m.ID
 
-	switch age := p.now.Sub(m.LaunchedAt); {
-	case m.Slot >= p.cfg.SlotCount() && p.mayRetire(m):
-		p.retire(m, "slot %d no longer exists", m.Slot)
-	case age >= maxAge && p.mayRetire(m):
+	if age := p.now.Sub(m.LaunchedAt); age >= maxAge && p.mayRetire(m) {
 		p.retire(m, "it is %s old", seconds(age))
-	case p.isBudgetSpent() && !p.in.PeerAway:
-		p.retire(m, "the day's budget of $%.2f is spent", max(0, p.cfg.BudgetPerDay))
-	default:
-		return false
+		return true
 	}
-	return true
+	return false
+}
+
+// retireExcess retires the machines beyond Config.Max, highest slot first. There are such machines after the maximum
+// was lowered, or after two leaders have filled different slots.
+func (p *planner) retireExcess() {
+	for i := len(p.active) - 1; i >= 0 && len(p.active) > p.cfg.Max; i-- {
+		if m := p.active[i]; p.mayRetire(m) {
+			p.retire(m, "--max-workers is %d", p.cfg.Max)
+			p.active = slices.Delete(p.active, i, i+1)
+		}
+	}
+	if excess := len(p.active) - p.cfg.Max; excess > 0 {
+		p.addReason("the fleet exceeds --max-workers by %d until long jobs have ended and both nodes are up", excess)
+	}
 }
 
 // mayRetire reports whether the machine is known to have no long job.
@@ -134,9 +161,9 @@ func (p *planner) endQuarantined(m *Machine) {
 	}
 }
 
-// retire drains a machine with a worker, and terminates one without.
+// retire drains a machine that may have a worker, and terminates any other.
 func (p *planner) retire(m *Machine, format string, args ...any) {
-	if m.Worker == nil {
+	if m.Worker == nil && !p.in.PeerAway {
 		p.addAction(Terminate, m, format, args...)
 		return
 	}

@@ -118,7 +118,7 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 	f.Unverified = f.Paused == unverifiedPause
 	reports := s.pairWorkers(s.newestLocal(current))
 	for _, m := range s.machines {
-		if m.isDead() || !now.Before(m.presumedAliveUntil) {
+		if !m.mayBeAlive(now) {
 			continue
 		}
 		m = m.withNewestReport(reports)

@@ -191,10 +191,10 @@ groups:
           summary: Launches have been paused for 15 minutes.
           runbook: web/docs/alerts.md#workmanagerfleetpaused
       - alert: WorkmanagerLaunchesRefused
-        expr: increase(workmanager_fleet_launches_refused_total[30m]) > 10
+        expr: max by (job, cluster, code) (workmanager_fleet_refused_jobs) > 0
         labels: {severity: warning}
         annotations:
-          summary: EC2 has rejected {{ $value }} launches in 30 minutes.
+          summary: "{{ $value }} jobs have no worker, because EC2 refuses launches: {{ $labels.code }}."
           runbook: web/docs/alerts.md#workmanagerlaunchesrefused
       - alert: WorkmanagerFleetAtMax
         expr: workmanager_fleet_workers_wanted > workmanager_fleet_workers_max and workmanager_fleet_workers_max > 0 and workmanager_fleet_leader == 1

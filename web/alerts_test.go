@@ -157,7 +157,7 @@ var ills = map[string]map[string]string{
 	"WorkmanagerOverloaded":          {`workmanager_requests_refused_total{job="workmanager",instance="a",code="busy"}`: "0+120x480"},
 	"WorkmanagerCertificateEnds":     {`workmanager_certificate_expiry_timestamp_seconds{job="workmanager",instance="a",certificate="node"}`: "1800000x480"},
 	"WorkmanagerFleetPaused":         {`workmanager_fleet_paused{job="workmanager",instance="a"}`: "1x480"},
-	"WorkmanagerLaunchesRefused":     {`workmanager_fleet_launches_refused_total{job="workmanager",instance="a"}`: "0+1x480"},
+	"WorkmanagerLaunchesRefused":     {`workmanager_fleet_refused_jobs{job="workmanager",instance="a",code="VcpuLimitExceeded"}`: "3x480"},
 	"WorkmanagerFleetAtMax":          {`workmanager_fleet_workers_wanted{job="workmanager",instance="a"}`: "9x480"},
 	"WorkmanagerFleetIdle": {
 		`workmanager_jobs{job="workmanager",instance="a",state="queued"}`: "0x480", `workmanager_jobs{job="workmanager",instance="a",state="leased"}`: "0x480",

@@ -4920,7 +4920,8 @@ components:
       required: [jobs, cause, advice]
       properties:
         jobs: {type: integer, format: int64, minimum: 1}
-        cause: {type: string, description: 'As text: a blocked version, or after five minutes the hourly limit, the budget or an unknown price.'}
+        cause: {type: string, description: 'As text: a blocked version, or after five minutes the hourly limit, the budget, an unknown price or a refusal by EC2.'}
+        refusal: {type: string, description: "EC2's latest error code, or `no answer`, if EC2 is the cause."}
         program: {type: string, description: 'For operators: the blocked `NAME@VERSION`.'}
         advice: {type: string, description: What to do.}
     Unconfined:

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/auth"
+	"workmanager/web/workloop"
 )
 
 // route is an entry in the route table: a pattern of http.ServeMux, the roles allowed where tokens are
@@ -63,7 +64,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 
 	s.queries = map[string]queryHandler{pageTopic: job.servePage, channelTopic: channels.serveForwarded}
 
-	return []route{
+	routes := []route{
 		// The basic API.
 		{"PUT /enqueue", users, enqueueQuery, submit.enqueue},
 		{"POST /pullCompleted", users, lenient("top", "consume"), results.pull},
@@ -171,6 +172,23 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"POST /worker/handlers", workers, lenient(), handlers.fleetOnly(handleJSON(a, maxHandlerReport, handlers.pollHandlers))},
 		{"GET /worker/handlers/{kind}/files/{sha512}", workers, lenient(), handlers.fleetOnly(handlers.downloadFile)},
 		{"/peer/", peers, lenient(), fromHTTP(cfg.Peer)},
+	}
+
+	for i, r := range routes {
+		if r.roles&workers != 0 && cfg.ReportSpotNotice != nil {
+			routes[i].handler = withSpotNotices(r.handler, cfg.ReportSpotNotice)
+		}
+	}
+	return routes
+}
+
+// withSpotNotices reports the Spot notice that any request of a fleet worker may carry.
+func withSpotNotices(next handler, report func(worker string)) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		if r.Header.Get(workloop.HeaderSpotNotice) != "" && jobs.IsFleetWorker(r.Context()) {
+			report(jobs.WorkerOf(r.Context()))
+		}
+		return next(w, r)
 	}
 }
 

@@ -61,6 +61,8 @@ type Config struct {
 	Instances Instances
 	// ReportHandlers receives the state of the handler programs on a worker of the fleet.
 	ReportHandlers func(worker string, versions []api.HandlerVersion)
+	// ReportSpotNotice is called for each request of a fleet worker whose instance is about to end.
+	ReportSpotNotice func(worker string)
 	// Programs provides the worker binaries that instances download.
 	Programs Programs
 	// Alive returns an error that names a part of this node that has stopped. It must

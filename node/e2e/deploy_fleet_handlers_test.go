@@ -26,7 +26,7 @@ func TestFleet_onEC2RunsHandlers(t *testing.T) {
 	tier.Long(t)
 	fake, endpoint := fakeEC2(t)
 	p := &ec2Pair{closedPair: idleClosedPair(t), guests: harness.StartGuests(t, endpoint, ec2Hurry, nil)}
-	p.flags = slices.Concat(ec2Flags, []string{"--max-workers", "1"})
+	p.flags = slices.Concat(ec2Flags, []string{"--max-workers", "2"})
 	s := startPhotoService(t, startHandlerFleet(t, p))
 	s.runThroughFaults()
 
@@ -35,20 +35,11 @@ func TestFleet_onEC2RunsHandlers(t *testing.T) {
 	respond := s.holdPhotos(1)
 	reclaimed := p.busy()
 	harness.Pause(idleTimeout + 2*time.Second)
-	reclaimed.Interrupt()
-	harness.PollSlowly(t, fleetTimeout, "the worker has seen the notice", func() string {
-		if log := reclaimed.Read("log"); !strings.Contains(log, "Spot notice") {
-			return "its log has: " + harness.Tail(log, 2000)
-		}
-		return ""
-	})
+	interruptAndAwaitReplacement(t, fake, reclaimed)
 	s.upload() // for the next instance
 	respond()
 	s.checkPhotos()
 	p.left()
-	if n := len(fake.All()); n < 2 {
-		t.Errorf("%d instances were launched, want one more after the Spot notice", n)
-	}
 }
 
 func TestFleet_workerStartsAfterFailedPackages(t *testing.T) {

@@ -22,6 +22,7 @@ type placementCase struct {
 	isBroken      bool // the first worker fails each job at once
 	badEvery      int  // if not 0, every such job fails on any worker
 	retries       int
+	minWorkers    int
 
 	wantWorkers int // how many get jobs in the second half of the stream
 }
@@ -43,6 +44,8 @@ func TestPrograms_fleetWorkersAreFilledOneAfterAnother(t *testing.T) {
 		{name: "broken worker", gap: 410 * ms, duration: 5 * ms, isBroken: true, wantWorkers: 1},
 		{name: "broken worker and retries", gap: 410 * ms, duration: 1000 * ms, isBroken: true, retries: 1, wantWorkers: 1},
 		{name: "other workers take turns", gap: 410 * ms, duration: 1000 * ms, isOutside: true, wantWorkers: 4},
+		{name: "all are kept", gap: 410 * ms, duration: 1000 * ms, minWorkers: 4, wantWorkers: 4},
+		{name: "three are kept", gap: 410 * ms, duration: 1000 * ms, burst: 20, minWorkers: 3, wantWorkers: 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := runVirtualPair(t, seed, func(p *virtualPair) { c.run(t, p) })
@@ -55,6 +58,14 @@ func TestPrograms_fleetWorkersAreFilledOneAfterAnother(t *testing.T) {
 
 func (c *placementCase) run(t *testing.T, p *virtualPair) {
 	t.Helper()
+	if c.minWorkers > 0 {
+		for _, n := range p.nodes() {
+			n.cfg.Fleet.MinWorkers = c.minWorkers
+			n.restart()
+		}
+		p.settle()
+	}
+
 	submit := func(o jobs.Order) {
 		_, err := single(pick(p.rng, p.nodes()...).tasks.Dispatcher.Submit(p.ctx, []jobs.Order{o}, jobs.AckDefault))
 		p.must(err)

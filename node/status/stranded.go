@@ -40,7 +40,10 @@ func findStranded(st *api.Status, stall ec2.Stall) (all []api.Stranded) {
 		all = append(all, api.Stranded{Jobs: blocked[version], Cause: blockedCause, Program: version, Advice: blockedAdvice})
 	}
 	if cause, advice := fleet.Limit(string(stall.Limit)); cause != "" && limited > 0 {
-		all = append(all, api.Stranded{Jobs: limited, Cause: cause, Advice: advice})
+		if stall.Refusal != "" {
+			cause += " (" + stall.Refusal + ")"
+		}
+		all = append(all, api.Stranded{Jobs: limited, Cause: cause, Refusal: stall.Refusal, Advice: advice})
 	}
 	return all
 }

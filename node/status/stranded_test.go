@@ -31,6 +31,7 @@ func TestFindStranded_countsOnlyDueJobsWithoutAWorker(t *testing.T) {
 		"blocked, served":   {api.Status{Kinds: served}, ec2.Stall{Kinds: blocked}, ""},
 		"blocked, paused":   {api.Status{Kinds: unserved, Pauses: []api.Pause{{Kind: "gzip"}}}, ec2.Stall{Kinds: blocked}, ""},
 		"hash jobs":         {api.Status{Queued: 2}, ec2.Stall{Limit: ec2.HeldBudget}, "2 the day's budget"},
+		"refused":           {api.Status{Queued: 2}, ec2.Stall{Limit: ec2.HeldQuota, Refusal: "VcpuLimitExceeded"}, "2 the account's quota (VcpuLimitExceeded)"},
 		"hash jobs, served": {api.Status{Queued: 2, Workers: 1}, ec2.Stall{Limit: ec2.HeldBudget}, ""},
 		"hash jobs, paused": {api.Status{Queued: 2, Pauses: []api.Pause{{}}}, ec2.Stall{Limit: ec2.HeldBudget}, ""},
 	} {

@@ -38,6 +38,7 @@ var ErrNoTokens = errors.New("requires no tokens, so any caller could choose wha
 // stay unreachable or keep rejecting the worker.
 func Run(parent context.Context, cfg Config) (err error) {
 	cl, log := cfg.Client, cfg.Log
+	parent, announceNotice := workloop.WithSpotNotice(parent)
 	ctx, stop := context.WithCancelCause(parent)
 	running, release := context.WithCancel(parent) // after a Spot notice, programs run until spotMargin before termination
 	var watching sync.WaitGroup
@@ -47,6 +48,7 @@ func Run(parent context.Context, cfg Config) (err error) {
 	if isRequested := cfg.SpotNotice || cfg.EC2; isRequested || awscloud.OnInstance() {
 		watching.Go(func() {
 			if at, ok := awaitSpotNotice(ctx, log, isRequested); ok {
+				announceNotice()
 				stop(nil)
 				_ = ctxtime.Sleep(running, time.Until(at.Add(-spotMargin))) // release the jobs even if the sleep is interrupted
 				release()

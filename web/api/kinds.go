@@ -63,6 +63,7 @@ type Stranded struct {
 	Jobs    int64  `json:"jobs"`
 	Cause   string `json:"cause"`             // a blocked version or a limit, as text
 	Program string `json:"program,omitempty"` // for operators: the blocked NAME@VERSION
+	Refusal string `json:"refusal,omitempty"` // EC2's error code, which Cause names too
 	Advice  string `json:"advice"`
 }
 

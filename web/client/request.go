@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/workloop"
 )
 
 // request describes one call, independent of nodes and retries.
@@ -46,6 +47,9 @@ func (r *request) build(ctx context.Context, node *url.URL, credential string, b
 	maps.Copy(req.Header, r.header)
 	if credential != "" {
 		req.Header.Set("Authorization", "Bearer "+credential)
+	}
+	if workloop.HasSpotNotice(ctx) {
+		req.Header.Set(workloop.HeaderSpotNotice, "true")
 	}
 	return req, nil
 }

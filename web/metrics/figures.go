@@ -196,6 +196,14 @@ var statusMetrics = []statusMetric{
 		singleSample(func(s *api.Status) int64 { return s.Fleet.Launched })},
 	{"workmanager_fleet_launches_refused_total", "Launches that the cloud rejected.", prometheus.CounterValue, nil,
 		singleSample(func(s *api.Status) int64 { return s.Fleet.Refused })},
+	{"workmanager_fleet_refused_jobs", "Due jobs without a worker, once EC2 has refused launches for 5 minutes, by its error code. Absent otherwise.", prometheus.GaugeValue, []string{"code"},
+		func(s *api.Status, set func(float64, ...string)) {
+			for _, stranded := range s.Stranded {
+				if stranded.Refusal != "" {
+					set(float64(stranded.Jobs), stranded.Refusal)
+				}
+			}
+		}},
 	{"workmanager_fleet_cost_dollars_per_hour", "Price of all instances, list price without volumes. Absent while a price is unknown.", prometheus.GaugeValue, nil,
 		func(s *api.Status, set func(float64, ...string)) {
 			if p := s.Fleet.PricePerHour; p != nil {
