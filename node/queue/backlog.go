@@ -111,7 +111,7 @@ func (q *Queue) handleDraining(ctx context.Context, w jobs.Worker, timeout <-cha
 		q.mu.Unlock()
 	}
 	if isSent {
-		q.waitForRetry(ctx, timeout, nil)
+		q.await(ctx, timeout, nil)
 	}
 	return isDraining
 }

@@ -15,7 +15,7 @@
 //
 // # Files
 //
-// queue.go has Queue, Enqueue, Lease, Cancel and the expiry of leases. run.go has the background loops.
+// queue.go has Queue, Enqueue, Cancel and the expiry of leases. grant.go has Lease, and run.go the background loops.
 //
 // Requests of clients:
 //

@@ -33,18 +33,18 @@ func (q *Queue) sharedLoad() peersync.Load {
 }
 
 // grantInPairOrder calls grantOrWant, and fetches the peer's jobs until it wants no more.
-func (q *Queue) grantInPairOrder(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan struct{}) {
+func (q *Queue) grantInPairOrder(ctx context.Context, w jobs.Worker, c jobs.Capacity) grant {
 	var theirs lease.Heads
 	if heads := q.sharedLoad().Heads; heads != nil && q.mayFetch() {
 		theirs = *heads
 	}
 	deadline := time.Now().Add(peerTimeout)
 	for {
-		leases, more, f := q.grantOrWant(w, c, &theirs)
-		if len(f.Wants) == 0 {
-			return leases, more
+		g := q.grantOrWant(w, c, &theirs)
+		if g.outcome != peerComesFirst {
+			return g
 		}
-		theirs = q.fetch(ctx, deadline, f, theirs)
+		theirs = q.fetch(ctx, deadline, g.fetch, theirs)
 	}
 }
 

@@ -8,5 +8,6 @@ import (
 
 // grant is one round of Lease.
 func (q *Queue) grant(w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, <-chan struct{}) {
-	return q.grantInPairOrder(context.Background(), w, c)
+	g := q.grantInPairOrder(context.Background(), w, c)
+	return g.leases, g.more
 }
