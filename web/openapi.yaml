@@ -165,6 +165,10 @@ paths:
         at least once in every case, so compare ids. A consumed result leaves this list but remains in
         `GET /v1/jobs/{id}` and `GET /v1/results` until retention ends.
 
+        A node holds back the results that it doubts, as after a quarantine, until it has recomputed them,
+        but for an hour at most. Newer results pass them, and an empty response may leave such results.
+        `audit.doubted` and `audit.disputed` in the status of each node count them.
+
         Send an `Idempotency-Key` to survive a lost response: a repeat at either node returns the same
         results.
 
@@ -5029,7 +5033,7 @@ components:
         settled: {type: integer, format: int64, minimum: 0, description: 'Jobs with two values, decided by recomputing.'}
         skipped: {type: integer, format: int64, minimum: 0, description: 'Selected but not checked, because too many were waiting.'}
         disputed: {type: integer, format: int64, minimum: 0, description: Jobs with two values that wait to be recomputed.}
-        doubted: {type: integer, format: int64, minimum: 0, description: Results waiting to be recomputed because their worker was wrong on another job.}
+        doubted: {type: integer, format: int64, minimum: 0, description: 'All other results that this node has yet to recompute, such as those of a quarantined worker. Consuming pulls skip them meanwhile.'}
         samples: {type: integer, format: int64, minimum: 0, description: Reports that wait to be checked.}
         running: {type: integer, format: int64, minimum: 0}
         quarantined:

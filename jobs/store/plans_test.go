@@ -40,7 +40,7 @@ func TestPlans(t *testing.T) {
 		// Within one microsecond by ID: rows come in the index's order and only
 		// those of one instant are sorted, so LIMIT ends the scan.
 		"newest":  {newestSQL, "SEARCH jobs USING INDEX jobs_pull (home=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
-		"consume": {oldestSQL, "SEARCH jobs USING INDEX jobs_pull (home=? AND done_at>?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
+		"consume": {oldestSQL, "SEARCH jobs USING INDEX jobs_pull (home=? AND done_at>?); CORRELATED SCALAR SUBQUERY 1; SEARCH d USING PRIMARY KEY (id=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
 		"pull":    {pullSQL, "SEARCH pulls USING PRIMARY KEY (key=?)"},
 		"key":     {listSQL, "SEARCH pulls USING PRIMARY KEY (key=?)"},
 
@@ -55,7 +55,7 @@ func TestPlans(t *testing.T) {
 		"owned_completed": {listOwnedCompletedSQL, "SEARCH jobs USING INDEX jobs_owner_results (owner=? AND rseq>?)"},
 		"owned_results":   {ownedResultsSQL, "SEARCH jobs USING INDEX jobs_owner_results (owner=? AND rseq>?)"},
 		"owned_newest":    {ownedNewestSQL, "SEARCH jobs USING INDEX jobs_owner_pull (owner=? AND home=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
-		"owned_consume":   {ownedOldestSQL, "SEARCH jobs USING INDEX jobs_owner_pull (owner=? AND home=? AND done_at>?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
+		"owned_consume":   {ownedOldestSQL, "SEARCH jobs USING INDEX jobs_owner_pull (owner=? AND home=? AND done_at>?); CORRELATED SCALAR SUBQUERY 1; SEARCH d USING PRIMARY KEY (id=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
 
 		"feed": {feedSQL, "SEARCH jobs USING INDEX jobs_feed (lseq>? AND lseq<?)"},
 		"heads": {headsSQL, "SCAN CONSTANT ROW; SCALAR SUBQUERY 1; SEARCH jobs USING COVERING INDEX jobs_feed; SCALAR SUBQUERY 2; SEARCH meta USING PRIMARY KEY (k=?); " +
@@ -72,7 +72,7 @@ func TestPlans(t *testing.T) {
 		"open_tasks":        {openTasksSQL, byN + "; LIST SUBQUERY 3; SEARCH t USING INDEX tasks_listed (tally=? AND created_at>?); LIST SUBQUERY 2; " + tallies + "USE TEMP B-TREE FOR ORDER BY; USE TEMP B-TREE FOR ORDER BY"},
 		"oldest_raised":     {oldestRaisedSQL, "SEARCH jobs USING INDEX jobs_raised (gc_after>?)"},
 
-		"doubts":          {doubtsSQL, "SCAN doubts USING COVERING INDEX doubts_next"},
+		"doubts":          {doubtsSQL, "SCAN d USING COVERING INDEX doubts_next; SEARCH j USING INDEX sqlite_autoindex_jobs_1 (id=?) LEFT-JOIN; USE TEMP B-TREE FOR LAST 3 TERMS OF ORDER BY"},
 		"checkpointed":    {checkpointedSQL, "SEARCH jobs USING INDEX jobs_open (home=?)"},
 		"save_doubt":      {saveDoubtSQL, ""},
 		"drop_doubt":      {dropDoubtSQL, "SEARCH doubts USING PRIMARY KEY (id=?)"},

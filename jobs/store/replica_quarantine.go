@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store/internal/sqlrows"
@@ -12,9 +13,13 @@ import (
 
 // Doubt is a job whose value must be recomputed. If Disputed, two different values were reported; otherwise
 // the only value came from a worker that computed a wrong value for another job.
+//
+// A consumer would never see a correction, so consuming pulls skip the result until it is verified, or until an hour
+// after Since. Doubts are not replicated: only the job's home delivers its result.
 type Doubt struct {
 	ID       jobs.ID
 	Disputed bool
+	Since    time.Time // zero means now; it is not read back
 }
 
 // Distrust is a set of changes to the quarantines and doubts that is committed together.
@@ -41,7 +46,10 @@ ON CONFLICT (worker, inside) DO UPDATE SET turn = ?3, barred = ?4, since = ?5, n
 	// A disputed job stays disputed.
 	saveDoubtSQL = `INSERT INTO doubts (id, disputed, at) VALUES (?1, ?2, ?3) ON CONFLICT (id) DO UPDATE SET disputed = max(disputed, ?2)`
 	dropDoubtSQL = `DELETE FROM doubts WHERE id = ?1`
-	doubtsSQL    = `SELECT id, disputed FROM doubts ORDER BY disputed DESC, at LIMIT ?1`
+	doubtsSQL    = `
+SELECT d.id, d.disputed FROM doubts AS d LEFT JOIN jobs AS j ON j.id = d.id
+ORDER BY d.disputed DESC, j.pulled, d.at, j.done_at LIMIT ?1`
+	countDoubtsSQL = `SELECT count(*) FROM doubts`
 )
 
 // Distrust commits the changes. If there are then more than jobs.MaxQuarantines quarantines,
@@ -55,7 +63,7 @@ func (s *Replica) Distrust(ctx context.Context, d Distrust) error {
 			return err
 		}
 		for _, id := range d.Cleared {
-			if _, err := w.db.conn.ExecContext(context.Background(), dropDoubtSQL, id[:]); err != nil {
+			if err := w.db.exec(dropDoubtSQL, id[:]); err != nil {
 				return err
 			}
 		}
@@ -70,8 +78,11 @@ func (s *Replica) Distrust(ctx context.Context, d Distrust) error {
 
 // recordDoubt records a job whose value is to be recomputed.
 func (w *mergeWriter) recordDoubt(d Doubt) error {
-	_, err := w.db.conn.ExecContext(context.Background(), saveDoubtSQL, d.ID[:], d.Disputed, micros(w.opt.Now()))
-	return err
+	at := w.opt.Now()
+	if !d.Since.IsZero() && d.Since.Before(at) {
+		at = d.Since
+	}
+	return w.db.exec(saveDoubtSQL, d.ID[:], d.Disputed, micros(at))
 }
 
 // quarantine merges rows with the stored ones.
@@ -139,8 +150,8 @@ func (s *Replica) Quarantines(ctx context.Context) ([]jobs.Quarantine, error) {
 	return rows, s.readError("read quarantines", err)
 }
 
-// Doubts returns up to limit jobs whose values must be recomputed: the disputed jobs first, and within each
-// group the oldest first.
+// Doubts returns up to limit jobs whose values must be recomputed: the disputed jobs first, then those that no
+// consumer has pulled, and within each group the oldest first.
 func (s *Replica) Doubts(ctx context.Context, limit int) ([]Doubt, error) {
 	out, err := sqlrows.Collect(ctx, s.query, doubtsSQL, func(r scanner) (d Doubt, err error) {
 		var id []byte
@@ -149,6 +160,12 @@ func (s *Replica) Doubts(ctx context.Context, limit int) ([]Doubt, error) {
 		return d, err
 	}, limit)
 	return out, s.readError("read doubts", err)
+}
+
+// CountDoubts returns the number of jobs whose values must be recomputed.
+func (s *Replica) CountDoubts(ctx context.Context) (n int, err error) {
+	err = s.lookup(ctx, countDoubtsSQL).Scan(&n)
+	return n, s.readError("count doubts", err)
 }
 
 func readQuarantines(ctx context.Context, query sqlrows.QueryFunc) ([]jobs.Quarantine, error) {

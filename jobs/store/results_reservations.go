@@ -25,7 +25,8 @@ type Holds struct {
 	all     map[uint64]*hold
 
 	// positions records where the next scan of a home's results starts: all older results are
-	// held or pulled. Otherwise each concurrent pull would reread the results of the others.
+	// held, pulled or doubted. Otherwise each concurrent pull would reread the results of the others.
+	// The end of each pull resets them, so that a result whose doubt has ended is found.
 	positions  map[resultScope]int64
 	generation int          // incremented by resetPositions; scans that began earlier must not set a position
 	newest     atomic.Int64 // the maximum of positions, so that most completions need no lock

@@ -130,16 +130,14 @@ func TestQuarantine_duringACommitRecomputesTheValue(t *testing.T) {
 			l := half(a)
 			tell(a, "good", l, l.Start.Value)
 			quarantined(a)
-			if err := a.verifier.Save(t.Context()); err != nil {
-				t.Fatal(err)
-			}
 			return l
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := newVerifiedQueue(t, 0)
 			l := f(a)
-			a.restart() // the doubt was saved before the answer, or with the quarantine
+			jobstest.Check(t, a.verifier.Save(t.Context()))
+			a.restart() // the doubt was saved with the quarantine
 			a.check()
 			a.want(l, true)
 		})

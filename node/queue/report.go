@@ -91,7 +91,11 @@ func (q *Queue) applyReports(w jobs.Worker, batch []jobs.Report) *reportBatch {
 			}
 		}
 		if a.Save {
-			out.facts = append(out.facts, store.Fact{ID: r.ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return a.Fact(r, j, at) }})
+			out.facts = append(out.facts, store.Fact{
+				ID:         r.ID,
+				Apply:      func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return a.Fact(r, j, at) },
+				OnComplete: func(j *jobs.Job) *store.Doubt { return q.verifier.Completed(out.worker, j, a.Origin) },
+			})
 			out.indexes, out.applied = append(out.indexes, i), append(out.applied, a)
 		}
 	}
@@ -113,7 +117,6 @@ func (q *Queue) resolveReports(r *reportBatch, effects []store.Effect) (needsRec
 		case e.Job.Ended():
 			if e.Changed && e.Job.Rank == jobs.Completed {
 				done++
-				needsRecompute = q.verifier.Completed(r.worker, &effects[n].Job, a.Origin) || needsRecompute
 				q.meter.iterations.Add(e.Job.Iterations - max(a.Done, 1))
 			}
 		case report.Kind == jobs.ReportHandBack, report.Kind == jobs.ReportFailure:

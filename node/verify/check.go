@@ -36,6 +36,9 @@ func (v *Verifier) next(ctx context.Context) (*check, error) {
 	v.mu.Lock()
 	// Load only while few jobs are in memory. Otherwise a page from the store might contain only jobs that are already there.
 	load := v.moreInStore && len(v.disputes)+len(v.suspects) == 0 && len(v.byJob) < maxDisputes/2
+	if load {
+		v.moreInStore = false // before the read, which may miss a concurrent doubt
+	}
 	v.mu.Unlock()
 	if load {
 		if err := v.load(ctx); err != nil {
@@ -97,8 +100,12 @@ func (v *Verifier) Run(ctx context.Context) error {
 func (v *Verifier) Check(ctx context.Context) error {
 	for ctx.Err() == nil {
 		busy, err := v.step(ctx)
-		if err != nil || !busy && !v.hasPending() {
+		if err != nil {
 			return err
+		}
+		if !busy && !v.hasPending() {
+			v.trySave(ctx)
+			break
 		}
 	}
 	return nil
@@ -107,12 +114,12 @@ func (v *Verifier) Check(ctx context.Context) error {
 func (v *Verifier) hasPending() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return len(v.disputes)+len(v.suspects)+len(v.samples) > 0
+	return len(v.disputes)+len(v.suspects)+len(v.samples) > 0 || v.moreInStore
 }
 
 // step advances each running check by a batch of iterations, and reports whether any check was running.
 func (v *Verifier) step(ctx context.Context) (bool, error) {
-	for v.exec.Free() > 0 {
+	for v.exec.Free() > 0 && len(v.toConfirm) < v.exec.Lanes() { // a check that has begun cannot be overtaken
 		c, err := v.next(ctx)
 		if err != nil {
 			return true, err
@@ -302,14 +309,21 @@ func (v *Verifier) finish(ctx context.Context, c *check) error {
 		return err
 	}
 	v.removeCheck(c)
-	for _, s := range v.mismatches(c, c.values) { // includes the claims made during the check
+	wrong := v.mismatches(c, c.values) // includes the claims made during the check
+	for _, s := range wrong {
 		v.handleWrongClaim(c, s)
 	}
 	v.clearStoredCheck(c)
+	if len(wrong) > 0 { // otherwise the change can wait for the queue's next step
+		v.trySave(ctx)
+	}
+	return nil
+}
+
+func (v *Verifier) trySave(ctx context.Context) {
 	if err := v.Save(ctx); err != nil && ctx.Err() == nil && v.jobTable.Err() == nil {
 		v.log.Warn("cannot save quarantines and pending checks, will retry", "err", err)
 	}
-	return nil
 }
 
 // keptCheckpoints returns the recomputed intermediate hashes that the submitter asked to keep, or "".

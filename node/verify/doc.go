@@ -13,6 +13,7 @@
 // are durable. A dispute is committed before the conflicting report is acknowledged, and a worker's
 // jobs are committed together with the quarantine, so every job with conflicting values gets
 // checked. After a restart the faulty worker may be unknown until it reports another wrong value.
+// Consuming pulls skip the listed jobs; see store.Doubt.
 //
 // A quarantine applies at both nodes: the other node receives it within a second, or on reconnection, and only an operator
 // can lift the quarantine. A quarantine covers all worker processes with the same name, since the fault is in

@@ -3,6 +3,7 @@ package verify
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,8 +21,8 @@ import (
 const (
 	maxListedQuarantines = 100
 	// maxMarks bounds the unsaved changes to the list of jobs to recompute, which accumulate while the disk is not
-	// writable.
-	maxMarks = 16384
+	// writable. One quarantine may concern the whole history.
+	maxMarks = historyBytes / resultBytes
 	// shareTimeout bounds how long an operator's command waits for the peer.
 	shareTimeout = time.Second
 )
@@ -35,15 +36,21 @@ type durable struct {
 	unsaved map[jobs.Subject]struct{}        // keys of rows to write
 	marks   map[jobs.ID]mark
 	sweeps  sweeps
+	stored  int // the length of the stored list of jobs to recompute
 }
 
 // mark is an unsaved change to the stored list of jobs to recompute.
-type mark uint8
+type mark struct {
+	kind  markKind
+	since time.Time // see store.Doubt
+}
+
+type markKind uint8
 
 const (
-	markClear     mark = iota // remove the job
-	markSuspected             // a worker that contributed to the result was wrong elsewhere
-	markDisputed              // the job has conflicting values
+	markClear     markKind = iota // remove the job
+	markSuspected                 // a worker that contributed to the result was wrong elsewhere
+	markDisputed                  // the job has conflicting values
 )
 
 func (d *durable) init() {
@@ -62,14 +69,14 @@ func (v *Verifier) mark(d store.Doubt) {
 		v.skipped.Add(1)
 		return
 	}
-	v.marks[d.ID] = max(v.marks[d.ID], n)
+	v.marks[d.ID] = mark{max(v.marks[d.ID].kind, n), d.Since}
 }
 
 // unmark removes a job from the stored list on the next Save. The caller holds mu.
 func (v *Verifier) unmark(id jobs.ID) {
 	// If v.marks is full, the job stays in the stored list, and a restart repeats the check.
 	if _, ok := v.marks[id]; ok || len(v.marks) < maxMarks {
-		v.marks[id] = markClear
+		v.marks[id] = mark{kind: markClear}
 	}
 }
 
@@ -77,38 +84,58 @@ func (v *Verifier) unmark(id jobs.ID) {
 func (v *Verifier) Save(ctx context.Context) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
+
 	v.mu.Lock()
 	unsaved, marks, sweeps := v.unsaved, v.marks, v.sweeps
-	var d store.Distrust
-	if len(unsaved)+len(marks) > 0 {
-		v.unsaved, v.marks = map[jobs.Subject]struct{}{}, map[jobs.ID]mark{}
-		for s := range unsaved {
-			if q, kept := v.rows[s]; kept {
-				d.Quarantines = append(d.Quarantines, q)
-			}
-		}
-		for id, n := range marks {
-			if n == markClear {
-				d.Cleared = append(d.Cleared, id)
-			} else {
-				d.Doubts = append(d.Doubts, store.Doubt{ID: id, Disputed: n == markDisputed})
-			}
-		}
-	}
+	d := v.takeChanges()
 	v.mu.Unlock()
+
 	err := v.replica.Distrust(ctx, d)
+	if err == nil && !d.Empty() {
+		err = v.countStored(ctx)
+	}
 	if err == nil {
 		return v.sweep(ctx, sweeps)
 	}
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	maps.Copy(v.unsaved, unsaved)
-	for id, n := range marks {
+	for id, m := range marks {
 		if _, changed := v.marks[id]; !changed {
-			v.marks[id] = n
+			v.marks[id] = m
 		}
 	}
 	return fmt.Errorf("save quarantines and pending checks: %w", err)
+}
+
+// takeChanges returns and resets the unsaved changes. The caller holds mu.
+func (v *Verifier) takeChanges() (d store.Distrust) {
+	for s := range v.unsaved {
+		if q, kept := v.rows[s]; kept {
+			d.Quarantines = append(d.Quarantines, q)
+		}
+	}
+	for id, m := range v.marks {
+		if m.kind == markClear {
+			d.Cleared = append(d.Cleared, id)
+		} else {
+			d.Doubts = append(d.Doubts, store.Doubt{ID: id, Disputed: m.kind == markDisputed, Since: m.since})
+		}
+	}
+	v.unsaved, v.marks = map[jobs.Subject]struct{}{}, map[jobs.ID]mark{}
+	return d
+}
+
+func (v *Verifier) countStored(ctx context.Context) error {
+	n, err := v.replica.CountDoubts(ctx)
+	if err != nil {
+		return err
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.stored = n
+	return nil
 }
 
 // Restore loads the saved state. Call it before serving.
@@ -127,20 +154,22 @@ func (v *Verifier) Restore(ctx context.Context) error {
 	v.moreInStore = true
 	v.signal()
 	v.mu.Unlock()
-	return v.resumeSweep(ctx)
+	return errors.Join(v.countStored(ctx), v.resumeSweep(ctx))
 }
 
 // load queues a page of the stored jobs to recompute, skipping jobs already in memory.
 func (v *Verifier) load(ctx context.Context) error {
-	if err := v.Save(ctx); err != nil {
-		return err
+	var page []store.Doubt
+	err := v.Save(ctx)
+	if err == nil {
+		page, err = v.replica.Doubts(ctx, maxDisputes)
 	}
-	page, err := v.replica.Doubts(ctx, maxDisputes)
-	if err != nil {
-		return err
-	}
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if err != nil || len(page) == maxDisputes {
+		v.moreInStore = true
+	}
 	for _, d := range slices.Backward(page) { // in reverse, because pop takes the last suspect first
 		if _, changed := v.marks[d.ID]; changed || v.byJob[d.ID] != nil {
 			continue
@@ -154,8 +183,7 @@ func (v *Verifier) load(ctx context.Context) error {
 		}
 		v.byJob[d.ID] = c
 	}
-	v.moreInStore = len(page) == maxDisputes
-	return nil
+	return err
 }
 
 // Quarantined returns nil if w may lease jobs. Otherwise the returned channel is closed when
@@ -212,7 +240,11 @@ func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, re
 			v.sweeps.learned++
 		}
 		if was.Barred && !now.Barred { // treat the worker as new, so that its first reports are checked
-			maps.DeleteFunc(v.workers, func(key string, _ *workerRecord) bool { return jobs.SubjectOf(key) == q.Subject })
+			for key := range v.workers {
+				if jobs.SubjectOf(key) == q.Subject {
+					v.dropWorker(key)
+				}
+			}
 			close(v.lifted)
 			v.lifted = make(chan struct{})
 		}
@@ -246,7 +278,7 @@ func (v *Verifier) revoke(subjects []jobs.Subject) int {
 	return v.host.Revoke(match, func() {
 		v.mu.Lock()
 		defer v.mu.Unlock()
-		v.queueResultsOf(match)
+		v.queueResultsOf(match, v.lastQuarantine())
 	})
 }
 
@@ -344,11 +376,21 @@ func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason s
 	return nil
 }
 
-// commitAndMerge commits rows before it enforces them, so that an error changes nothing.
+// commitAndMerge commits the rows of one order before it enforces them, so that an error changes nothing.
 func (v *Verifier) commitAndMerge(ctx context.Context, rows []jobs.Quarantine) (requeued int, err error) {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
-	if err := v.replica.Distrust(ctx, store.Distrust{Quarantines: rows}); err != nil {
+
+	d := store.Distrust{Quarantines: rows}
+	if rows[0].Barred {
+		match := func(key string) bool {
+			return slices.ContainsFunc(rows, func(q jobs.Quarantine) bool { return q.Subject == jobs.SubjectOf(key) })
+		}
+		v.mu.Lock()
+		d.Doubts = v.doubtsAbout(match, rows[0].Since)
+		v.mu.Unlock()
+	}
+	if err := v.replica.Distrust(ctx, d); err != nil {
 		return 0, err
 	}
 	_, requeued = v.Merge(rows...)
@@ -375,7 +417,7 @@ func (v *Verifier) Status() api.AuditStatus {
 	defer v.mu.Unlock()
 	st := api.AuditStatus{
 		Rate: v.rate, Checked: v.checked.Load(), Wrong: v.wrong.Load(), Settled: v.settled.Load(), Skipped: v.skipped.Load(),
-		Disputed: len(v.disputes), Doubted: len(v.suspects), Samples: len(v.samples), Running: v.running.Load(),
+		Disputed: len(v.disputes), Doubted: max(v.stored-len(v.disputes), len(v.suspects)), Samples: len(v.samples), Running: v.running.Load(),
 		Quarantined: []api.Quarantine{}, Alarms: []api.Alarm{},
 	}
 	for _, q := range rows {

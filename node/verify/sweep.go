@@ -113,11 +113,15 @@ func (v *Verifier) PredatesQuarantine(t time.Time) bool {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	last := v.sweeps.confirmedAt
+	return !t.After(v.sweeps.confirmedAt) || !t.After(v.lastQuarantine())
+}
+
+// lastQuarantine returns when a quarantine last began or was lifted, or zero. The caller holds mu.
+func (v *Verifier) lastQuarantine() (last time.Time) {
 	for _, q := range v.rows {
 		if q.Since.After(last) {
 			last = q.Since
 		}
 	}
-	return !t.After(last)
+	return last
 }

@@ -69,8 +69,9 @@ type Verifier struct {
 	byJob        map[jobs.ID]*check       // queued or running disputes and suspects
 	sampleBudget float64                  // iterations that may still be recomputed; a report of n iterations adds rate*n
 	workers      map[string]*workerRecord // by jobs.Worker.Key
-	alarms       []alarm                  // the latest maxAlarms alarms, oldest first
-	moreInStore  bool                     // the store has jobs to recompute that are not in memory
+	history      history
+	alarms       []alarm // the latest maxAlarms alarms, oldest first
+	moreInStore  bool    // the store has jobs to recompute that are not in memory
 	durable
 
 	// These count the finished checks, the wrong values found, the jobs whose value was decided by recomputation,
@@ -135,6 +136,7 @@ func New(cfg Config, jobTable *store.JobTable, replica *store.Replica, host Host
 		exec: hashchain.NewExecutor[*check](0), rand: rand.New(rand.NewPCG(seed, 0)),
 		byJob: map[jobs.ID]*check{}, workers: map[string]*workerRecord{}, sampleBudget: maxSampleBudget / 64,
 	}
+	v.history.seed = v.seed
 	v.durable.init()
 	return v
 }

@@ -2,7 +2,10 @@ package verify
 
 import (
 	"context"
+	"encoding/binary"
+	"fmt"
 	"log/slog"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +13,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/lease"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
 	peersync "workmanager/sync"
@@ -131,21 +135,65 @@ func TestVerifier_memoryIsBounded(t *testing.T) {
 	for n := range 3 * maxSuspects {
 		id := jobs.ID{0: byte(n), 1: byte(n >> 8), 2: byte(n >> 16)}
 		v.mu.Lock()
-		v.queueSuspect(id, n%2 == 0)
+		v.queueSuspect(id)
 		v.mu.Unlock()
 		v.Dispute(id, make([]claim, 2*maxClaims)...)
 		v.Dispute(id, make([]claim, 2*maxClaims)...)
 		v.addAlarm(id, "x")
 		v.Completed(string(rune('a'+n%1000)), &jobs.Job{ID: id}, nil)
 		v.Completed("one", &jobs.Job{ID: id}, nil)
-		v.quarantine(string(rune('a'+n%3000))+"/1", jobs.Quarantine{ID: id, Reason: "x"})
+		if n < 3000 {
+			v.quarantine(string(rune('a'+n))+"/1", jobs.Quarantine{ID: id, Reason: "x"})
+		}
 	}
 	st := v.Status()
 	if len(v.suspects) > maxSuspects || st.Disputed > maxDisputes || len(v.byJob) > maxSuspects+maxDisputes || len(st.Alarms) > maxAlarms ||
-		len(st.Quarantined) > maxListedQuarantines || len(v.rows) > jobs.MaxQuarantines || len(v.marks) > maxMarks || len(v.workers) > maxRecords || len(v.workers["one"].results) > maxReports {
+		len(st.Quarantined) > maxListedQuarantines || len(v.rows) > jobs.MaxQuarantines || len(v.marks) > maxMarks || len(v.workers) > maxRecords {
 		t.Errorf("suspects %d, disputes %d, known %d, workers %d", len(v.suspects), st.Disputed, len(v.byJob), len(v.workers))
 	}
 	if st.Skipped == 0 {
 		t.Error("no check was counted as skipped")
+	}
+}
+
+func TestHistory_reachesBackWithinItsMemory(t *testing.T) {
+	jobstest.SkipIfRace(t)
+	v, _, _ := newVerifier(t, 0)
+	now := time.Now()
+	v.now = func() time.Time { return now }
+	var j jobs.Job
+	complete := func(prefix string, workers, each int, from func() *lease.Origin) {
+		for n := range workers * each {
+			binary.BigEndian.PutUint64(j.ID[:], binary.BigEndian.Uint64(j.ID[:])+1)
+			v.Completed(fmt.Sprint(prefix, n%workers), &j, from())
+		}
+	}
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	empty := heap()
+	checkMemory := func() {
+		t.Helper()
+		if got := heap() - empty; got > historyBytes {
+			t.Errorf("the history takes %d bytes, want at most %d", got, historyBytes)
+		}
+	}
+
+	complete("ended", 4, 10_000, func() *lease.Origin { return &lease.Origin{Trail: make([]lease.Claim, 8)} })
+	checkMemory()
+
+	now = now.Add(24 * time.Hour)
+	complete("busy", 20, maxReports+1000, func() *lease.Origin { return nil })
+	checkMemory()
+
+	others := len(v.doubtsAbout(func(string) bool { return false }, now))
+	if got := len(v.doubtsAbout(func(key string) bool { return key == "busy7" }, now)) - others; got != maxReports {
+		t.Errorf("a quarantine reaches %d results, want %d", got, maxReports)
+	}
+	if !v.wasReportedHere(j.ID) {
+		t.Error("the latest result is unknown")
 	}
 }

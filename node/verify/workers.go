@@ -17,8 +17,7 @@ import (
 // which the lease began. Start.Done is 0 if that is unknown.
 
 const (
-	maxRecords = 512  // worker records kept; beyond this, the least recently seen worker's is dropped
-	maxReports = 1024 // results remembered per worker, 40 bytes each
+	maxRecords = 512 // worker records kept; beyond this, the least recently seen worker's is dropped
 	// maxUncertainErrors is the number of wrong results with an unknown start value that quarantine
 	// a worker. A single such result may be another worker's fault.
 	maxUncertainErrors = 3
@@ -26,19 +25,19 @@ const (
 
 // workerRecord is a worker's history since this node started.
 type workerRecord struct {
+	key             string    // see jobs.Worker.Key
 	checks          int       // initial reports checked, up to initialChecks
 	uncertainErrors int       // wrong results whose start value is unknown; see maxUncertainErrors
 	at              time.Time // when the worker was last seen
-	results         []result  // ring buffer of the latest accepted results
-	next            int       // index of the oldest result, which is overwritten next
+	lastResult      int64     // see result.number
 }
 
-// result is a value that a worker was the first to report.
-type result struct {
-	id                 jobs.ID
-	print              uint64        // keyed fingerprint of the value, for comparisons
-	displayFingerprint jobs.Print    // fingerprint for operators
-	from               *lease.Origin // nil if the lease began at v1
+// forgetResults makes all results of the worker too old to count.
+func (r *workerRecord) forgetResults() { r.lastResult += maxReports }
+
+func (v *Verifier) dropWorker(key string) {
+	v.workers[key].forgetResults()
+	delete(v.workers, key)
 }
 
 func (v *Verifier) worker(worker string) *workerRecord {
@@ -51,38 +50,32 @@ func (v *Verifier) worker(worker string) *workerRecord {
 					oldest = name
 				}
 			}
-			delete(v.workers, oldest)
+			v.dropWorker(oldest)
 		}
-		r = &workerRecord{}
+		r = &workerRecord{key: worker}
 		v.workers[worker] = r
 	}
 	r.at = v.now()
 	return r
 }
 
-// Completed records that a worker's value was accepted as a job's result. It returns true if a
-// quarantined worker may have contributed. The job is then queued for recomputation,
-// and the caller must call Save.
-func (v *Verifier) Completed(worker string, j *jobs.Job, from *lease.Origin) (needsRecheck bool) {
-	id, value := j.ID, j.Result
+// Completed records that a worker's value is being committed as a job's result. If a quarantined worker may have
+// contributed, it returns the doubt that the same commit must store. It may be repeated, and does not block.
+func (v *Verifier) Completed(worker string, j *jobs.Job, from *lease.Origin) *store.Doubt {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if hasContributed(worker, from, func(key string) bool { return v.rows[jobs.SubjectOf(key)].Barred }) || v.hasMissedSweep(j, from) {
-		v.queueSuspect(id, true)
-		needsRecheck = true
-	}
-	r := v.worker(worker)
-	res := result{id, v.fingerprint(value), jobs.PrintOf(value), from}
-	if len(r.results) < maxReports {
-		r.results = append(r.results, res)
-	} else {
-		r.results[r.next] = res
-		r.next = (r.next + 1) % maxReports
+	v.history.add(result{id: j.ID, print: v.fingerprint(j.Result), displayFingerprint: jobs.PrintOf(j.Result), from: from, worker: v.worker(worker)})
+
+	isBarred := func(key string) bool { return v.rows[jobs.SubjectOf(key)].Barred }
+	if hasContributed(worker, from, isBarred) || v.hasMissedSweep(j, from) {
+		d := store.Doubt{ID: j.ID, Since: v.lastQuarantine()}
+		v.queueDoubts(d)
+		return &d
 	}
 	if from != nil && from.Start.Done == 0 && v.rand.Float64() < v.rate { // the start is unknown, so sample the whole chain
-		v.queueSuspect(id, false)
+		v.queueSuspect(j.ID)
 	}
-	return needsRecheck
+	return nil
 }
 
 // hasMissedSweep reports whether a job's value may build on progress that a sweep discards. The caller holds mu.
@@ -117,14 +110,19 @@ func (v *Verifier) claimsFrom(s claim, from *lease.Origin) []claim {
 	return append(out, s)
 }
 
-// queueSuspect queues a job for recomputation, at a lower priority than jobs with conflicting values. With
-// persist set, the entry survives a restart. The caller holds mu.
-func (v *Verifier) queueSuspect(id jobs.ID, persist bool) {
+// queueDoubts has jobs stored by the next Save, and then recomputed in the store's order. The caller holds mu.
+func (v *Verifier) queueDoubts(doubts ...store.Doubt) {
+	for _, d := range doubts {
+		v.mark(d)
+	}
+	v.moreInStore = true
+	v.signal()
+}
+
+// queueSuspect queues a routine check of a whole chain, which does not survive a restart. The caller holds mu.
+func (v *Verifier) queueSuspect(id jobs.ID) {
 	if v.byJob[id] != nil {
 		return
-	}
-	if persist {
-		v.mark(store.Doubt{ID: id})
 	}
 	if len(v.suspects) >= maxSuspects {
 		oldest := v.suspects[0]
@@ -143,12 +141,9 @@ func (v *Verifier) queueSuspect(id jobs.ID, persist bool) {
 // claimsAboutJob returns the local workers' claims about a job's value and progress. The caller holds mu.
 func (v *Verifier) claimsAboutJob(id jobs.ID, iterations uint64) []claim {
 	var out []claim
-	for name, r := range v.workers {
-		for _, res := range r.results {
-			if res.id != id {
-				continue
-			}
-			out = append(out, v.claimsFrom(claim{worker: name, start: 1, at: iterations, result: res.print, displayFingerprint: res.displayFingerprint}, res.from)...)
+	for r := range v.history.bucketOf(id).all() {
+		if r.id == id {
+			out = append(out, v.claimsFrom(claim{worker: r.worker.key, start: 1, at: iterations, result: r.print, displayFingerprint: r.displayFingerprint}, r.from)...)
 		}
 	}
 	return out
@@ -178,7 +173,7 @@ func (v *Verifier) handleWrongClaim(c *check, s claim) {
 	}
 	if s.worker == v.node {
 		v.mu.Lock()
-		v.queueResultsOf(func(key string) bool { return key == s.worker })
+		v.queueResultsOf(func(key string) bool { return key == s.worker }, v.now())
 		v.mu.Unlock()
 		v.selfCheck(id)
 		return
@@ -190,17 +185,32 @@ func (v *Verifier) handleWrongClaim(c *check, s claim) {
 	v.quarantine(s.worker, q)
 }
 
-// queueResultsOf queues the recent results to which matching workers may have contributed. Each worker's
-// newest result is checked first. The caller holds mu.
-func (v *Verifier) queueResultsOf(match func(worker string) bool) {
-	for key, r := range v.workers {
-		for i := range r.results { // oldest first: suspects are taken from the end
-			if res := &r.results[(r.next+i)%len(r.results)]; hasContributed(key, res.from, match) || res.from.HasUnknownAuthor() {
-				v.queueSuspect(res.id, true)
+// doubtsAbout returns the recent results to which matching workers may have contributed. The caller holds mu.
+func (v *Verifier) doubtsAbout(match func(worker string) bool, since time.Time) (doubts []store.Doubt) {
+	for i := range v.history.buckets {
+		for r := range v.history.buckets[i].all() {
+			if hasContributed(r.worker.key, r.from, match) || r.from.HasUnknownAuthor() {
+				doubts = append(doubts, store.Doubt{ID: r.id, Since: since})
 			}
 		}
+	}
+	return doubts
+}
+
+// queueResultsOf queues the results of doubtsAbout, and forgets those of the matching workers. The caller holds mu.
+func (v *Verifier) queueResultsOf(match func(worker string) bool, since time.Time) {
+	// No queued check may delay a result that consumers wait for. The stored ones are loaded again.
+	for _, c := range v.suspects {
+		if v.byJob[c.id] == c {
+			delete(v.byJob, c.id)
+		}
+	}
+	v.suspects = nil
+
+	v.queueDoubts(v.doubtsAbout(match, since)...)
+	for key, r := range v.workers {
 		if match(key) {
-			r.results, r.next = nil, 0
+			r.forgetResults()
 		}
 	}
 }

@@ -15,6 +15,9 @@ import (
 
 const maxKinds = 200 // the node's limit for a list of kinds
 
+// quarantineCost is the price of any quarantine, since a node does not know who computed such a job's progress.
+const quarantineCost = "every quarantine restarts the hash jobs whose progress predates a node's restart or a move between the nodes, whichever worker has them"
+
 func QuarantineCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 	reason := func() cli.Flag {
 		return &cli.StringFlag{Name: "reason", Usage: "record `TEXT` as the reason"}
@@ -26,7 +29,8 @@ func QuarantineCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 			{Name: "ls", Usage: "list quarantined workers and the reasons", Flags: []cli.Flag{&cli.BoolFlag{Name: "all", Usage: "include lifted quarantines"}, term.NodeFlag(), term.ListFlag()}, Action: term.WithoutArgs(clientAction(ui, private, quarantineList))},
 			{
 				Name: "add", Usage: "quarantine workers at both nodes: revoke their leases and recompute their recent values", ArgsUsage: "WORKER...",
-				Flags: []cli.Flag{reason(), term.NodeFlag(), term.DocumentFlag()}, Action: func(c *cli.Context) error { return quarantineAction(c, ui, private, api.QuarantineAdd) },
+				Description: "Consuming pulls skip those values until they are recomputed, for an hour at most.\nNote that " + quarantineCost + ".",
+				Flags:       []cli.Flag{reason(), term.NodeFlag(), term.DocumentFlag()}, Action: func(c *cli.Context) error { return quarantineAction(c, ui, private, api.QuarantineAdd) },
 			},
 			{
 				Name: "lift", Usage: "lift the quarantine of workers at both nodes; their first values are verified", ArgsUsage: "WORKER...",
@@ -102,6 +106,9 @@ func quarantineAction(c *cli.Context, ui *term.Terminal, private PrivateNode, ac
 		if l, err = cl.OrderQuarantine(c.Context, action, w, c.String("reason")); err != nil {
 			return term.WithNotFoundHint(err, "'workmanager quarantine ls' lists the quarantined workers")
 		}
+	}
+	if action == api.QuarantineAdd {
+		ui.Say("note: %s; the nodes log the discarded work", quarantineCost)
 	}
 	return printQuarantines(c, ui, l, action == api.QuarantineLift)
 }
