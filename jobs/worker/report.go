@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -22,6 +23,8 @@ const (
 	// client with such a backlog is not waiting for each job.
 	backlogBatchDelay   = 100 * time.Millisecond
 	backlogBatchReports = 2048
+	// minReport is the size below which a timeout does not shrink a batch, since calls would then cost more than reports.
+	minReport = 64
 )
 
 // batchLimits returns how long to wait for more reports, and the number of reports that ends the wait.
@@ -46,7 +49,7 @@ func (w *worker) reportLoop(calls, drain context.Context) {
 
 	var ended, renewals, batch []pendingReport // ended is bounded by maxHeld, as all leases are
 	ctx, due, draining := calls, false, false  // due: a heartbeat is due; draining: the cores have stopped
-	bisector := batchBisector{most: maxReport}
+	bisector := batchBisector{most: maxReport, ceiling: maxReport}
 	for {
 		select {
 		case <-w.computed:
@@ -132,7 +135,7 @@ func (w *worker) reportLoop(calls, drain context.Context) {
 			}
 			continue
 		}
-		bisector.recordSuccess()
+		bisector.recordSuccess(len(batch))
 		if retry.recordSuccess() {
 			w.log.Info("reporting works again")
 		}
@@ -150,9 +153,12 @@ func (w *worker) reportLoop(calls, drain context.Context) {
 // batch would be rejected again. A rejected batch is halved until a report is rejected alone. That report is dropped
 // if another was accepted since the last drop. Otherwise it moves behind the others, because a Source that rejects
 // every report is probably at fault itself.
+//
+// A batch that times out shrinks too: an overloaded Source would do its work again, and time out again.
 type batchBisector struct {
-	most  int  // maximum size of the next batch
-	taken bool // a report was accepted since the last drop
+	most    int  // maximum size of the next batch
+	ceiling int  // bounds most; it falls with a timeout, and rises slowly
+	taken   bool // a report was accepted since the last drop
 }
 
 // retryAction is how to continue with a batch that a Source has not accepted.
@@ -167,6 +173,11 @@ const (
 
 // handleRejection returns the retryAction for a rejected batch of n reports.
 func (s *batchBisector) handleRejection(err error, n int) retryAction {
+	if errors.Is(err, context.DeadlineExceeded) && n > minReport {
+		s.ceiling = max(n/4, minReport)
+		s.most = s.ceiling
+	}
+
 	switch jobs.CodeOf(err) {
 	case jobs.CodeInvalid, jobs.CodeMalformed, jobs.CodeTooLarge:
 	default:
@@ -183,8 +194,14 @@ func (s *batchBisector) handleRejection(err error, n int) retryAction {
 	return retryLast
 }
 
-// recordSuccess records that a batch was accepted.
-func (s *batchBisector) recordSuccess() { s.most, s.taken = min(maxReport, 2*s.most), true }
+// recordSuccess records that a batch of n reports was accepted.
+func (s *batchBisector) recordSuccess(n int) {
+	if n == s.ceiling {
+		s.ceiling = min(s.ceiling+minReport/2, maxReport)
+	}
+	s.most = min(2*s.most, s.ceiling)
+	s.taken = true
+}
 
 // handleRejection drops a lease whose report was rejected alone; the lease then expires at the job's home.
 func (w *worker) handleRejection(e pendingReport, err error) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
@@ -256,6 +257,32 @@ func TestRun_keeps_values_through_report_errors(t *testing.T) {
 		}
 		if f, w := strings.Count(l.String(), "reporting failed"), strings.Count(l.String(), "reporting works again"); f != 1 || w != 1 {
 			t.Errorf("logged %d failures and %d recoveries, want 1 and 1:\n%s", f, w, l)
+		}
+	})
+}
+
+func TestRun_reportThatTimesOutIsRepeatedInParts(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const count, timePerReport = 12_000, 4 * time.Millisecond
+		m := newModel(t)
+		sent := 0
+		m.beforeReport = func(ctx context.Context, batch []jobs.Report) error {
+			sent += len(batch)
+			return ctxtime.Sleep(ctx, time.Duration(len(batch))*timePerReport)
+		}
+		m.enqueue(repeat(count, 2)...)
+		stop := start(t, Config{Cores: 2}, m)
+		time.Sleep(2 * count * timePerReport)
+		stop()
+
+		for _, j := range m.jobs {
+			if j.values != 1 {
+				t.Fatalf("%v, want one value", j)
+			}
+		}
+		if sent > count*8/5 {
+			t.Errorf("%d reports were sent for %d jobs", sent, count)
 		}
 	})
 }

@@ -82,7 +82,7 @@ package client
 //	resend.go        repeats a report that the nodes refuse for the moment
 //	spool.go         buffers an input or output in memory or in a temporary file
 //	handlernodes.go  polls for the handler programs of a worker of the fleet
-//	hashworker.go    leases and reports hash jobs
+//	hashworker.go    leases and reports hash jobs; leaseroute.go chooses the node
 //
 // For "workmanager run":
 //

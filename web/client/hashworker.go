@@ -32,6 +32,9 @@ const (
 	longPollGrace = 2 * time.Second
 	// reportTimeout bounds one request of Report.
 	reportTimeout = 5 * time.Second
+	// maxResentBytes is the size of the largest request that goes to the other node after a timeout. The nodes may be
+	// overloaded, so the worker repeats a larger report in parts.
+	maxResentBytes = 64 << 10
 	// failedNodePenalty is how long a node that has failed is tried only after the other nodes.
 	failedNodePenalty = 1500 * time.Millisecond
 	// avoidTime is how long an idle worker avoids switching to a node that has failed.
@@ -52,7 +55,7 @@ type pairState struct {
 	rotatedAt  time.Time  // see Client.rotateNode
 
 	// The remaining fields are used only by Client.postToAnyNode and the calls of a hash worker.
-	leaseNode    string                   // the node that the next Lease tries first
+	route        leaseRoute
 	failedAt     map[string]time.Time     // the time of each node's latest failure, until it responds again
 	leaseIssuers map[jobs.ID]string       // the node that granted a lease, by the lease's Fence.Boot
 	commands     map[string]timedCommands // each node's latest instructions to the worker
@@ -71,20 +74,23 @@ type timedCommands struct {
 }
 
 // Lease leases hash jobs up to capacity. It tries each configured or discovered node once.
-// If a node has no jobs and cannot reach its peer, the next call goes to the peer.
+// While a node cannot reach its peer, the calls go to both.
 // See worker.Source.
 func (c *Client) Lease(ctx context.Context, w jobs.Worker, capacity jobs.Capacity) ([]jobs.Lease, error) {
-	wait := max(0, min(capacity.Wait, maxLeaseWait))
+	p := &c.pair
+	p.mu.Lock()
+	preferred, wait := p.route.next(max(0, min(capacity.Wait, maxLeaseWait)))
+	p.mu.Unlock()
+
 	body, err := json.Marshal(api.LeaseRequest{Worker: wire.Worker(w), Jobs: min(capacity.Jobs, api.MaxLeases), Iterations: capacity.Iterations, Wait: wait.Seconds()})
 	if err != nil {
 		return nil, fmt.Errorf("ask for leases: %w", err)
 	}
-	c.pair.mu.Lock()
-	preferred := c.pair.leaseNode
-	c.pair.mu.Unlock()
+
 	var leases []jobs.Lease
 	var orders api.Orders
 	isPartitioned := false
+	start := time.Now()
 	node, err := c.postToAnyNode(ctx, leasePath, body, preferred, wait+longPollGrace, func(text []byte) error {
 		granted, reply, err := wire.ReadLeaseReply(text)
 		if err != nil {
@@ -99,13 +105,14 @@ func (c *Client) Lease(ctx context.Context, w jobs.Worker, capacity jobs.Capacit
 		return nil, err
 	}
 	c.setCommands(node, orders)
-	if isPartitioned && len(leases) == 0 {
-		node = c.otherNode(node)
+
+	other := node
+	if isPartitioned {
+		other = c.otherNode(node)
 	}
-	p := &c.pair
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.leaseNode = node
+	p.route.record(node, other, len(leases) > 0, time.Since(start))
 	for i := range leases {
 		if boot := leases[i].Fence.Boot; p.leaseIssuers[boot] != node {
 			if len(p.leaseIssuers) >= maxLeaseIssuers || p.leaseIssuers == nil {
@@ -275,6 +282,9 @@ func (c *Client) postToAnyNode(ctx context.Context, path string, body []byte, pr
 			refused = e
 		} else if !errors.Is(err, ErrUnreachable) {
 			err = c.unreachableError(err)
+		}
+		if errors.Is(err, context.DeadlineExceeded) && len(body) > maxResentBytes {
+			return noRetry, err
 		}
 		return retryThisRound, cmp.Or(refused, err)
 	})

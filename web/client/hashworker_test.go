@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -333,6 +334,75 @@ func TestWorker_asks_both_of_a_broken_pair(t *testing.T) {
 		n.set("b", nil) // it is dead: that is seen once, and not each time
 		if got := slices.Concat(ask(), ask(), ask(), ask()); !slices.Equal(got, []string{"a", "b", "a", "a", "a"}) {
 			t.Errorf("asked %v, want the dead node once", got)
+		}
+	})
+}
+
+func TestWorker_takesJobsFromBothNodesThatAreApart(t *testing.T) {
+	c, n := newWorkerClient("a", "b")
+	var waits []float64
+	for i, name := range []string{"a", "b"} {
+		serve := leaser(byte(i + 1))
+		n.set(name, func(r *http.Request, body []byte) (int, any) {
+			status, reply := serve(r, body)
+			if leases, ok := reply.(api.LeaseReply); ok {
+				var asked api.LeaseRequest
+				jobstest.Check(t, json.Unmarshal(body, &asked))
+				waits = append(waits, asked.Wait)
+				leases.Apart = true
+				return status, leases
+			}
+			return status, reply
+		})
+	}
+	for range 2 {
+		jobstest.Must(c.Report(t.Context(), someWorker, reportOn(mustLease(t, c))))
+	}
+	if got := n.since(); !slices.Equal(got, []string{"a", "a", "b", "b"}) {
+		t.Errorf("asked %v, want a lease and its report at each node", got)
+	}
+	if !slices.Equal(waits, []float64{1, 0}) {
+		t.Errorf("waited for %v s, want no wait while the other node has jobs", waits)
+	}
+}
+
+func TestWorker_rarelyVisitsASlowNodeWhileItsOwnHasJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, n := newWorkerClient("a", "b")
+		for name, delay := range map[string]time.Duration{"a": 100 * time.Millisecond, "b": time.Second} {
+			n.set(name, func(r *http.Request, body []byte) (int, any) {
+				time.Sleep(delay)
+				status, reply := leaser(name[0])(r, body)
+				leases := reply.(api.LeaseReply)
+				leases.Apart = true
+				return status, leases
+			})
+		}
+		got := 0
+		for range 150 {
+			if mustLease(t, c).Fence.Boot[15] == 'b' {
+				got++
+			}
+		}
+		if got != 2 {
+			t.Errorf("asked the slow node %d times, want 2", got)
+		}
+	})
+}
+
+func TestWorker_largeReportIsNotResentAfterATimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, n := newWorkerClient("a", "b")
+		n.set("a", leaser(1))
+		n.set("b", leaser(2))
+		reports := slices.Repeat(reportOn(mustLease(t, c)), 1000)
+		n.set("a", silent)
+		if _, err := c.Report(t.Context(), someWorker, reports); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Report = %v, want a timeout", err)
+		}
+		jobstest.Must(c.Report(t.Context(), someWorker, reports[:250]))
+		if got := n.since(); !slices.Equal(got, []string{"a", "a", "b"}) {
+			t.Errorf("asked %v, want b only for the part", got)
 		}
 	})
 }
