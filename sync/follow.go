@@ -30,6 +30,9 @@ const (
 	// maxReplyPause is how long a reply that has begun may send no frame. Cancelling it discards the rows so far, so a
 	// link that pauses often would never deliver a chunk. This limit does not delay a failover; see state.Tick.
 	maxReplyPause = 5 * time.Second
+	// firstFrameMargin lets the feed flow at a round trip of deadSilenceLimit. It still leaves time to replace a dead
+	// connection before cutOffSilenceLimit.
+	firstFrameMargin = 300 * time.Millisecond
 	// maxEmptyReplies is how many immediate responses without new data are tolerated before the next request is delayed.
 	maxEmptyReplies = 20
 )

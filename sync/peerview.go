@@ -175,7 +175,7 @@ func (v *peerView) peerName() string {
 func (v *peerView) idleTimeout() time.Duration {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return deadSilenceLimit * time.Duration(v.state.timeoutFactor)
+	return deadSilenceLimit*time.Duration(v.state.timeoutFactor) + firstFrameMargin
 }
 
 // recordFrame records a frame that carries no status of the peer. On a slow link, only rows arrive.

@@ -39,6 +39,16 @@ func (h *Heads) top() int {
 	return p
 }
 
+// Merge returns the earlier head of each priority.
+func (h Heads) Merge(other Heads) Heads {
+	for p := range h {
+		if other[p].limit() < h[p].limit() {
+			h[p].Deadline, h[p].Left = other[p].Deadline, other[p].Left
+		}
+	}
+	return h
+}
+
 // below returns the head with the earliest deadline among the priorities below top, and its priority.
 func (h *Heads) below(top int) (first Head, priority int) {
 	for p := top - 1; p >= 0; p-- {

@@ -39,17 +39,17 @@ func (t *Table) TakeForTransfer(now time.Time, to string, n int, minLeft uint64)
 	return held
 }
 
-// maxSkipped bounds the jobs that TakeForTransfer skips.
+// maxSkipped bounds the jobs that one transfer skips.
 const maxSkipped = 4096
 
 // TakeWanted is TakeForTransfer for the jobs that the peer's GrantOrWant has named. The rows must have all rollbacks.
 func (t *Table) TakeWanted(now time.Time, to string, w Want) (held []jobs.LeaseRef) {
-	l := &t.waiting.queues[min(max(w.Priority, 0), jobs.MaxPriority)]
+	l := t.waiting.queueOf(w)
 	if w.Longest && len(l.byLength) > 0 {
 		return append(held, t.holdForTransfer(now, l.byLength[0], to))
 	}
 	var sum uint64
-	for len(held) < w.Jobs && len(l.byDeadline) > 0 && l.byDeadline[0].virtualDeadline < w.Before {
+	for len(held) < w.Jobs && l.hasJobBefore(w.Before) {
 		e := l.byDeadline[0].e
 		sum += e.remaining()
 		if len(held) > 0 && sum > w.Iterations {
@@ -58,6 +58,37 @@ func (t *Table) TakeWanted(now time.Time, to string, w Want) (held []jobs.LeaseR
 		held = append(held, t.holdForTransfer(now, e, to))
 	}
 	return held
+}
+
+// TakeAhead continues TakeWanted with up to n jobs that the peer's workers will want later, so that one transfer serves
+// many leases. share is the peer's fraction of all workers. The jobs are spread evenly over the queue, so both nodes
+// advance through it at the same pace, and this node has no reason to fetch them back.
+func (t *Table) TakeAhead(now time.Time, to string, w Want, share float64, n int) (held []jobs.LeaseRef) {
+	l := t.waiting.queueOf(w)
+	var skipped []*entry
+	for len(held) < n && len(skipped) < maxSkipped && l.hasJobBefore(w.Before) {
+		e := l.byDeadline[0].e
+		isPeersTurn := float64(len(held)+1) <= share*float64(len(held)+len(skipped)+1)
+		if isPeersTurn && e.attempts == 0 { // a move would lose the history of earlier attempts
+			held = append(held, t.holdForTransfer(now, e, to))
+		} else {
+			t.waiting.remove(e)
+			skipped = append(skipped, e)
+		}
+	}
+
+	for _, e := range skipped {
+		t.waiting.push(e)
+	}
+	return held
+}
+
+func (o *grantOrder) queueOf(w Want) *jobQueue {
+	return &o.queues[min(max(w.Priority, 0), jobs.MaxPriority)]
+}
+
+func (l *jobQueue) hasJobBefore(deadline int64) bool {
+	return len(l.byDeadline) > 0 && l.byDeadline[0].virtualDeadline < deadline
 }
 
 // holdForTransfer leases a waiting job to another node, which does not count as an attempt.

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing/synctest"
 	"time"
 
@@ -31,6 +32,8 @@ const (
 
 // link is one direction of the network between the nodes. Its connections share its rate.
 type link struct {
+	latency atomic.Int64 // a time.Duration
+
 	mu          sync.Mutex // guards the rest
 	rate        int        // bytes per second; 0 means no limit
 	busyUntil   time.Time
@@ -68,9 +71,10 @@ func (l *link) reserve(size int) (int, time.Duration) {
 // linkConn is a connection that writes at the rate of a link.
 type linkConn struct {
 	net.Conn
-	link   *link
-	closed chan struct{}
-	once   sync.Once
+	link    *link
+	closed  chan struct{}
+	once    sync.Once
+	wroteAt atomic.Int64 // in Unix nanoseconds
 }
 
 func (l *link) wrap(c net.Conn) net.Conn {
@@ -80,6 +84,9 @@ func (l *link) wrap(c net.Conn) net.Conn {
 func (c *linkConn) Write(b []byte) (written int, _ error) {
 	for written < len(b) {
 		size, delay := c.link.reserve(len(b) - written)
+		if time.Now().UnixNano() != c.wroteAt.Load() { // the writes of a burst travel together
+			delay = max(delay, 0) + time.Duration(c.link.latency.Load())
+		}
 		if delay > 0 {
 			select {
 			case <-time.After(delay):
@@ -87,6 +94,7 @@ func (c *linkConn) Write(b []byte) (written int, _ error) {
 			}
 		}
 		n, err := c.Conn.Write(b[written : written+size])
+		c.wroteAt.Store(time.Now().UnixNano())
 		written += n
 		if err != nil {
 			return written, err
@@ -106,6 +114,12 @@ func (p *virtualPair) setLink(bytesPerSecond, chunkRows int) {
 	p.x.uplink.setRate(bytesPerSecond)
 	p.y.uplink.setRate(bytesPerSecond)
 	p.chunkRows.Store(int64(chunkRows))
+}
+
+func (p *virtualPair) setRoundTrip(d time.Duration) {
+	p.logf("set the round trip to %v", d)
+	p.x.uplink.latency.Store(int64(d / 2))
+	p.y.uplink.latency.Store(int64(d / 2))
 }
 
 // pauseLink pauses both directions of the network now, and again at an interval, until stop is called. Without

@@ -35,6 +35,7 @@ func TestOneQueue_seeded(t *testing.T) {
 					p.compareOrders(plan, p.leaseInTurns(plan, p.nodes(), atX), want)
 				}
 				p.computeThroughFaults(pick(p.rng, 8, 7, 4, 0))
+				p.consumeThroughQuarantine(pick(p.rng, 8, 7, 4, 0), []time.Duration{time.Second, 0, 70 * time.Millisecond}[seed%3])
 			}); err != nil {
 				t.Error(err)
 			}
@@ -65,6 +66,12 @@ type leaseTrace struct{ order, ahead []int }
 
 // leaseInTurns submits the jobs, and leases them one by one. The first atX workers ask x, and the others y.
 func (p *virtualPair) leaseInTurns(plan []plannedJob, nodes []*virtualNode, atX int) (trace leaseTrace) {
+	p.sleep(10 * time.Second) // with the submits, long enough for the nodes to forget the last division
+	for i := range hashWorkers {
+		p.nodeOfWorker(i, atX).leaseChains(nthWorker(i), 1)
+	}
+	p.sleep(2 * time.Second)
+
 	var ids []jobs.ID
 	for i, j := range plan {
 		if i > 0 && j.burst > plan[i-1].burst {
@@ -80,12 +87,16 @@ func (p *virtualPair) leaseInTurns(plan []plannedJob, nodes []*virtualNode, atX 
 		p.must(err)
 		trace.ahead = append(trace.ahead, place.Ahead)
 	}
+	moves, maxMoves := 0, len(plan)
+	if atX == hashWorkers-1 { // the lone worker's share of a burst is too small to predict
+		maxMoves += len(plan) / 4
+	}
 	for turn := range plan {
 		n := p.nodeOfWorker(turn%hashWorkers, atX)
 		leases := n.leaseChains(nthWorker(turn%hashWorkers), 1)
 		p.require(len(leases) == 1, "a worker at %s is idle while %d jobs wait", n, len(plan)-turn)
-		moves := n.chain(leases[0].ID).OwnEpoch
-		p.require(moves <= 2, "a job has moved %d times", moves)
+		moves += int(n.chain(leases[0].ID).OwnEpoch)
+		p.require(moves <= maxMoves, "%d jobs have moved %d times", len(plan), moves)
 		trace.order = append(trace.order, slices.Index(ids, leases[0].ID))
 		if turn == len(plan)/2 {
 			p.checkShown(nodes, turn+1, len(plan)-turn-1)
@@ -178,4 +189,57 @@ func (p *virtualPair) computeThroughFaults(atX int) {
 		j := p.x.chain(id)
 		p.require(j.Result == jobstest.ValueAt(j.V1, j.Iterations, true), "a chain of %d ended as %s at %v with a wrong value", j.Iterations, j.Rank, j.DoneAt)
 	}
+}
+
+// consumeThroughQuarantine consumes the results of short jobs. Worker 1 gets half of its values wrong until its
+// quarantine. The nodes must not audit.
+func (p *virtualPair) consumeThroughQuarantine(atX int, roundTrip time.Duration) {
+	missing := map[jobs.ID]jobs.Value{}
+	for range 60 {
+		n := pick(p.rng, p.x, p.y)
+		j := n.chain(n.enqueueChain(chainStep, 0, 0))
+		missing[j.ID] = jobstest.ValueAt(j.V1, j.Iterations, true)
+	}
+	p.setRoundTrip(roundTrip)
+	defer p.setRoundTrip(0)
+
+	work := func() {
+		for i := 1; i < hashWorkers; i++ {
+			n := p.nodeOfWorker(i, atX)
+			batch := 1
+			if i == 1 {
+				batch = 8
+			}
+			for _, l := range n.leaseChains(nthWorker(i), batch) {
+				if i == 1 && p.rng.IntN(2) == 0 {
+					l.Start.Value[0]++
+				}
+				n.workOn(&runningChain{l}, nthWorker(i), false)
+			}
+		}
+	}
+	consume := func(top int, mustBeRight bool) {
+		results, _, err := pick(p.rng, p.x, p.y).queue.Consume(p.ctx, top, "")
+		p.must(err)
+		for _, r := range results {
+			right, isNew := missing[r.ID]
+			p.require(!mustBeRight || !isNew || r.Value == right, "the consumer got a wrong value for job %s", r.ID)
+			delete(missing, r.ID)
+		}
+	}
+	for range 3 {
+		work()
+		consume(p.rng.IntN(12)+1, false)
+	}
+
+	p.logf("quarantine worker 1")
+	n := pick(p.rng, p.x, p.y)
+	p.must(n.queue.OrderQuarantine(p.ctx, api.QuarantineAdd, nthWorker(1).Name, "", ""))
+	rows, _ := n.queue.Quarantines()
+	p.must(n.peer.queue.TakeQuarantines(p.ctx, rows)) // waiting in virtual time would let the verifiers finish first
+	p.await("every result is consumed", func() bool {
+		consume(100, roundTrip < time.Second)
+		work()
+		return len(missing) == 0
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,6 +41,57 @@ func TestOneQueue(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOneQueue_oneMoveServesManyLeases(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		atX       int
+		roundTrip time.Duration
+	}{{0, time.Second}, {hashWorkers / 2, 70 * time.Millisecond}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			if err := runVirtualPair(t, 1, func(p *virtualPair) { p.drainBacklogOfX(c.atX, c.roundTrip) }); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// drainBacklogOfX has each worker lease one job at a time, from a backlog that spans several times the order's tolerance.
+func (p *virtualPair) drainBacklogOfX(atX int, roundTrip time.Duration) {
+	const perWorker, jobTime = 25, 200 * time.Millisecond
+	for i := range hashWorkers {
+		p.nodeOfWorker(i, atX).leaseChains(nthWorker(i), 1)
+	}
+	var ids []jobs.ID
+	for range perWorker {
+		ids = append(ids, jobstest.Enqueue(p.t, p.x.queue, hashWorkers, 0)...)
+		p.sleep(jobTime)
+	}
+	p.setRoundTrip(roundTrip)
+
+	start := time.Now()
+	var workers sync.WaitGroup
+	var leased atomic.Int64
+	for i := range hashWorkers {
+		workers.Go(func() {
+			for range perWorker {
+				leases, _ := p.nodeOfWorker(i, atX).queue.Lease(p.ctx, nthWorker(i), jobs.Capacity{Jobs: 1, Wait: 5 * time.Second})
+				leased.Add(int64(len(leases))) // an error shows here
+				time.Sleep(jobTime)
+			}
+		})
+	}
+	workers.Wait()
+	idle := time.Since(start) - perWorker*jobTime
+	p.require(int(leased.Load()) == len(ids), "%d of %d jobs were leased", leased.Load(), len(ids))
+	p.require(idle <= 2*roundTrip+perWorker*jobTime/10, "the workers were idle for %v", idle)
+	movedBack := p.x.pair.Peer().Counters.Stolen
+	p.require(movedBack <= hashWorkers, "%d jobs have moved back", movedBack)
+
+	p.setRoundTrip(0)
+	_, err := p.x.queue.Cancel(p.ctx, ids, false, jobs.AckDefault)
+	p.must(err)
 }
 
 func idleWorkerGetsTinyJob(p *virtualPair) {

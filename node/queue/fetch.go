@@ -10,13 +10,19 @@ import (
 )
 
 // A connected pair leases its hash jobs in one order: a waiting job moves to the node at which a worker asks for it.
+// A share of the jobs behind it moves too, since each fetch costs a round trip and two commits.
 
 const (
-	// peerTimeout bounds how long the peer delays a lease or a report. After a failed fetch, this node leases alone for
+	// peerTimeout bounds how long the peer delays a lease or a report. After a slow or failed fetch, this node leases alone for
 	// as long again.
 	peerTimeout = 800 * time.Millisecond
-	// maxFetches bounds the concurrent fetches, since one new job at the peer wakes every idle worker.
-	maxFetches = 4
+	// fetchTimeout bounds a fetch, which continues when its workers stop waiting.
+	fetchTimeout = 5 * time.Second
+	// maxMovedAhead bounds the jobs of a fetch, unless its worker wants more.
+	maxMovedAhead = 2048
+	// firstMovedAhead replaces it after aheadPeriod without such a move, when the workers may only be arriving.
+	firstMovedAhead = 256
+	aheadPeriod     = 2 * time.Minute
 	// bulkPeriod is how long a large grant shows that this node's workers are draining small jobs.
 	bulkPeriod = 2 * time.Second
 )
@@ -32,67 +38,113 @@ func (q *Queue) sharedLoad() peersync.Load {
 	return peersync.Load{}
 }
 
-// grantInPairOrder calls grantOrWant, and fetches the peer's jobs until it wants no more.
-func (q *Queue) grantInPairOrder(ctx context.Context, w jobs.Worker, c jobs.Capacity) grant {
-	var theirs lease.Heads
-	if heads := q.sharedLoad().Heads; heads != nil && q.mayFetch() {
-		theirs = *heads
+// peerHeads returns the heads of the peer's queues, or none if it serves no fetches.
+func (q *Queue) peerHeads() lease.Heads {
+	reported := q.sharedLoad().Heads
+	if reported == nil {
+		return lease.Heads{}
 	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if time.Since(q.givenAt) > peerTimeout {
+		q.given = lease.Heads{}
+	}
+	return reported.Merge(q.given)
+}
+
+// grantInPairOrder calls grantOrWant, and waits for the peer's jobs until it wants no more.
+func (q *Queue) grantInPairOrder(ctx context.Context, w jobs.Worker, c jobs.Capacity) grant {
+	theirs := q.peerHeads()
 	deadline := time.Now().Add(peerTimeout)
 	for {
 		g := q.grantOrWant(w, c, &theirs)
 		if g.outcome != peerComesFirst {
 			return g
 		}
-		theirs = q.fetch(ctx, deadline, g.fetch, theirs)
+		theirs = g.fetch.wait(ctx, deadline)
 	}
 }
 
-// fetch moves jobs here from a peer whose heads were before. It returns the peer's new heads, or none if this node
-// should now lease alone.
-func (q *Queue) fetch(ctx context.Context, deadline time.Time, f peersync.Fetch, before lease.Heads) lease.Heads {
-	var none lease.Heads
-	callCtx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
+// fetch is a call that moves jobs here from the peer. All workers share one at a time.
+type fetch struct {
+	deadline time.Time // no worker waits longer
+	cancel   context.CancelFunc
+	done     chan struct{}
+	heads    lease.Heads // valid after done; see wait
+}
+
+// wait returns the peer's new heads, or none if the worker should now lease from this node alone.
+func (f *fetch) wait(ctx context.Context, deadline time.Time) lease.Heads {
 	select {
-	case q.fetchSlots <- struct{}{}:
-		defer func() { <-q.fetchSlots }()
-	case <-callCtx.Done():
-		return none
+	case <-f.done:
+		return f.heads
+	case <-time.After(min(time.Until(deadline), time.Until(f.deadline))):
+	case <-ctx.Done():
 	}
-	if !q.mayFetch() {
-		return none
-	}
-	moved, after, err := q.pair.Fetch(callCtx, f)
-	switch {
-	case ctx.Err() != nil:
-		// The worker has disconnected; the peer is not at fault.
-	case err != nil:
-		q.pauseFetches(peerTimeout)
-	case moved == 0 && after == before, moved == 0 && after == none:
-		q.pauseFetches(stepInterval)
-	default:
-		return after
-	}
-	return none
+	return lease.Heads{}
 }
 
-func (q *Queue) pauseFetches(d time.Duration) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.fetchAt = time.Now().Add(d)
-}
-
+// mayFetch reports whether a worker may start or join a fetch. q.mu must be held.
 func (q *Queue) mayFetch() bool {
+	select {
+	case <-q.stopping:
+		return false
+	default:
+	}
+	if q.fetch != nil {
+		return time.Now().Before(q.fetch.deadline)
+	}
+	return !time.Now().Before(q.fetchAt)
+}
+
+// joinFetch returns the current fetch, or starts one from a peer with the given heads. q.mu must be held.
+func (q *Queue) joinFetch(wants []lease.Want, theirs lease.Heads) *fetch {
+	if q.fetch == nil {
+		ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
+		q.fetch = &fetch{deadline: time.Now().Add(peerTimeout), cancel: cancel, done: make(chan struct{})}
+		request := peersync.Fetch{Wants: wants, IsIdle: q.table.Waiting() == 0}
+		go q.runFetch(ctx, q.fetch, request, theirs) // endFetch waits for it
+	}
+	return q.fetch
+}
+
+func (q *Queue) runFetch(ctx context.Context, f *fetch, request peersync.Fetch, before lease.Heads) {
+	defer close(f.done)
+	defer f.cancel()
+	moved, after, err := q.pair.Fetch(ctx, request)
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return !time.Now().Before(q.fetchAt)
+	q.fetch = nil
+	q.given = after
+	switch now := time.Now(); {
+	case err != nil, now.After(f.deadline):
+		q.fetchAt = now.Add(peerTimeout)
+	case moved == 0 && after == before, moved == 0 && after == lease.Heads{}:
+		q.fetchAt = now.Add(stepInterval)
+	default:
+		f.heads = after
+	}
+}
+
+// endFetch cancels the current fetch, and waits for it.
+func (q *Queue) endFetch() {
+	q.mu.Lock()
+	f := q.fetch
+	q.mu.Unlock()
+	if f != nil {
+		f.cancel()
+		<-f.done
+	}
 }
 
 // GiveWanted serves the peer's fetch. See sync.HashQueue.
 func (q *Queue) GiveWanted(ctx context.Context, to string, f peersync.Fetch) (int, lease.Heads, error) {
 	var held []jobs.LeaseRef
 	var heads lease.Heads
+	theirCores := max(int(q.sharedLoad().Workers), 1)
+
 	q.mu.Lock()
 	now := q.now()
 	switch {
@@ -102,14 +154,35 @@ func (q *Queue) GiveWanted(ctx context.Context, to string, f peersync.Fetch) (in
 		// Moving these would only delay them, and nothing at the peer can overtake them.
 		held = q.table.TakeForTransfer(now, to, f.Wants[0].Jobs, stealMinIterations)
 	default:
-		for _, want := range f.Wants {
-			held = append(held, q.table.TakeWanted(now, to, want)...)
-		}
+		held = q.takeWanted(now, to, f.Wants, theirCores)
 		heads = q.table.Heads()
 	}
 	q.mu.Unlock()
+
 	moved, err := q.transfer(ctx, to, held)
 	return len(moved), heads, err
+}
+
+// takeWanted selects the wanted jobs, and the peer's share of those behind them. q.mu must be held.
+func (q *Queue) takeWanted(now time.Time, to string, wants []lease.Want, theirCores int) (held []jobs.LeaseRef) {
+	share := float64(theirCores) / float64(theirCores+q.cores())
+	limit := maxMovedAhead
+	if time.Since(q.givenAt) > aheadPeriod {
+		limit = firstMovedAhead
+	}
+
+	before := q.table.Heads()
+	for _, want := range wants {
+		held = append(held, q.table.TakeWanted(now, to, want)...)
+		held = append(held, q.table.TakeAhead(now, to, want, share, limit-len(held))...)
+	}
+
+	if len(held) > 1 { // the peer leases a single job at once
+		q.given = q.given.Merge(before)
+		q.givenAt = time.Now()
+		q.fetchAt = time.Time{} // the peer is no longer empty
+	}
+	return held
 }
 
 // isDrainingTinyJobs reports whether this node's workers are leasing in bulk, and the next job is too small to be worth

@@ -6,7 +6,6 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/lease"
-	peersync "workmanager/sync"
 )
 
 // Lease leases jobs to a worker. See worker.Source.
@@ -97,7 +96,7 @@ func (q *Queue) await(ctx context.Context, timeout <-chan time.Time, event <-cha
 type grant struct {
 	outcome grantOutcome
 	leases  []jobs.Lease
-	fetch   peersync.Fetch
+	fetch   *fetch
 	more    <-chan struct{}
 }
 
@@ -125,10 +124,13 @@ func (q *Queue) grantOrWant(w jobs.Worker, c jobs.Capacity, theirs *lease.Heads)
 	if isDraining, _ := q.roster.Draining(w); q.leasingBlocked || q.paused || isDraining {
 		c.Jobs = 0
 	}
+	if !q.mayFetch() {
+		theirs = &lease.Heads{}
+	}
 
 	leases, wants := q.table.GrantOrWant(now, w.Key(), c, ttlOf(w), theirs)
 	if len(wants) > 0 {
-		return grant{outcome: peerComesFirst, fetch: peersync.Fetch{Wants: wants, IsIdle: q.table.Waiting() == 0}}
+		return grant{outcome: peerComesFirst, fetch: q.joinFetch(wants, *theirs)}
 	}
 	if len(leases) >= lease.BulkJobs {
 		q.bulkGrantAt = now

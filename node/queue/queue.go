@@ -62,7 +62,6 @@ type Queue struct {
 	stopOnce        sync.Once
 	refill          chan struct{}  // signals that the window needs a page; capacity 1
 	takeOverSlot    chan struct{}  // semaphore that allows one takeover at a time
-	fetchSlots      chan struct{}  // semaphore that allows maxFetches fetches at a time
 	markingPulls    sync.RWMutex   // read-locked while results are marked as pulled
 	savingRollbacks sync.Mutex     // allows one commit of rollbacks at a time
 	losses          []loss         // expired leases, not committed yet; used only by Run
@@ -81,7 +80,10 @@ type Queue struct {
 	wake           chan struct{} // closed when a job becomes available; nil if no worker waits
 	waiters        int           // long polls waiting on wake
 	lastStep       time.Time
-	fetchAt        time.Time // earliest time of the next fetch, by the system's clock
+	fetch          *fetch      // nil unless one is in progress
+	fetchAt        time.Time   // earliest time of the next fetch, by the system's clock
+	given          lease.Heads // the earliest jobs that may have moved to the peer, which its heartbeat may not show yet
+	givenAt        time.Time
 	bulkGrantAt    time.Time // when a worker last got at least lease.BulkJobs jobs
 	hadOutage      bool      // workers could not renew their leases since the last step, so the next step extends them all
 	stallCheckedAt time.Time // when leases were last checked for progress
@@ -130,8 +132,7 @@ func New(cfg Config, l *Listener) (*Queue, error) {
 		pair: cfg.Commit.Pair, commit: cfg.Commit,
 		scheme: "http://", fleetState: cfg.Fleet, beforeCancel: cfg.BeforeCancel,
 		stopping: make(chan struct{}), refill: make(chan struct{}, 1), takeOverSlot: make(chan struct{}, 1),
-		fetchSlots: make(chan struct{}, maxFetches),
-		table:      lease.New(s.JobTable.Boot()), workers: map[string]*workerInfo{},
+		table: lease.New(s.JobTable.Boot()), workers: map[string]*workerInfo{},
 		window: newWindow(maxWindow, windowPage), reads: map[*pageRead]struct{}{},
 	}
 	if cfg.TLS {
@@ -211,6 +212,14 @@ func (q *Queue) recordWorker(now time.Time, w jobs.Worker) {
 	}
 	q.table.WorkerJoined(w.Key())
 	q.workers[w.Key()] = &workerInfo{worker: w, at: now}
+}
+
+// cores counts the cores of this node's workers. q.mu must be held.
+func (q *Queue) cores() (n int) {
+	for _, s := range q.workers {
+		n += max(s.worker.Cores, 1)
+	}
+	return n
 }
 
 // requestRefill signals Run to fill the window.

@@ -116,10 +116,7 @@ func (q *Queue) updateLeasingBlocked() {
 func (q *Queue) rebalance(ctx context.Context) error {
 	q.mu.Lock()
 	q.updateLeasingBlocked()
-	idle, blocked, cores := q.hasIdleWorkers(), q.leasingBlocked || q.paused, 0
-	for _, s := range q.workers {
-		cores += max(s.worker.Cores, 1)
-	}
+	idle, blocked, cores := q.hasIdleWorkers(), q.leasingBlocked || q.paused, q.cores()
 	q.mu.Unlock()
 	if blocked {
 		return nil

@@ -92,4 +92,7 @@ func (q *Queue) Verify(ctx context.Context) error {
 }
 
 // Stop ends all long polls; new requests are still served.
-func (q *Queue) Stop() { q.stopOnce.Do(func() { close(q.stopping) }) }
+func (q *Queue) Stop() {
+	q.stopOnce.Do(func() { close(q.stopping) })
+	q.endFetch()
+}

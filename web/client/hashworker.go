@@ -323,6 +323,10 @@ func (c *Client) post(ctx context.Context, node *url.URL, path string, body []by
 		// the leases only after declaring the hung node dead, which takes longer than detecting the hang.
 		h = c.directHTTP
 	}
+	if path == leasePath && timeout <= longPollGrace {
+		// A node that is only slow would grant leases that are then lost, and this call ends soon anyway.
+		h = c.directHTTP
+	}
 	resp, err := h.Do(req)
 	if err != nil {
 		return err
