@@ -109,7 +109,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Storage at {{ $labels.instance }} is running out; its status says whether to purge jobs, raise a limit or enlarge a disk.
+          summary: Storage at {{ $labels.instance }} is running out; its status says whether to remove other files, purge jobs, raise a limit or enlarge a disk.
           runbook: web/docs/alerts.md#workmanagerhistoryoutgrowsdisk
       # A backup of either node counts, even if that node is now down. Without any, the age counts from the nodes' start.
       - alert: WorkmanagerBackupOld

@@ -4913,7 +4913,7 @@ components:
         fair: {type: boolean, description: The labels of the kind's jobs take turns.}
     SpaceWarning:
       type: object
-      description: A limit on storage refuses jobs, or soon will.
+      description: A limit on storage refuses jobs, or soon will. That includes a disk that other files have nearly filled.
       required: [problem, advice]
       properties:
         problem: {type: string}

@@ -230,7 +230,7 @@ func TestDisk_warningPrecedesRefusalAndItsAdviceWorks(t *testing.T) {
 				for p.status(p.a).SpaceWarning == nil || p.status(p.b).SpaceWarning == nil {
 					p.run(load.role, sizes...)
 				}
-				p.awaitAdvice(advice)
+				p.awaitAdvice("--purge") // alerts.md lists the other remedies
 				follow(p)
 				p.awaitHealthy()
 				p.run(load.role, sizes...)

@@ -214,7 +214,7 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 	r.mu.Lock()
 	in.sizes = r.sizes
 	r.mu.Unlock()
-	st.SpaceWarning = cmp.Or(r.checkReplicaSpace(st), joinWarnings(r.checkBlobSpace(st, in), forecastSpace(in)))
+	st.SpaceWarning = r.checkSpace(st, in)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/store"
 	"workmanager/sync/wire"
 	"workmanager/web/api"
 )
@@ -16,6 +17,28 @@ func IsShortOfInodes(s disk.Space) bool { return s.FreeInodes < min(s.Inodes/10,
 
 // isNearLimit reports whether at least 90% of a resource is used.
 func isNearLimit(used, left int64) bool { return used > 0 && left <= used/9 }
+
+// checkSpace returns a warning with the main reason why storage refuses jobs, or is about to. It returns nil if there is none.
+func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
+	p := r.store.Blobs.Pressure()
+	replica, blobs, database := r.checkReplicaSpace(st), r.checkBlobSpace(st, in, p), forecastSpace(in)
+	if in.Space.Total == 0 || in.Space.Free >= 2*in.Space.Reserve() {
+		return cmp.Or(replica, blobs, database)
+	}
+
+	// The disk is nearly full, so its largest user is the cause.
+	left := fmt.Sprintf("%s are free, and jobs are refused below %s", formatBytes(float64(in.Space.Free)), formatBytes(float64(in.Space.Reserve())))
+	enlarge := "enlarge the disk of node " + st.Node
+	nearlyFull := &api.SpaceWarning{Problem: "the disk is nearly full: " + left, Advice: enlarge}
+	rowBytes := st.StoreBytes + st.WALBytes
+	switch otherBytes := in.Space.Total - in.Space.Free - rowBytes - p.Files.Used; {
+	case otherBytes > max(rowBytes, p.Files.Used):
+		return &api.SpaceWarning{Problem: "other files fill the disk: " + left, Advice: "remove other files, such as backups or logs, or " + enlarge}
+	case rowBytes > p.Files.Used:
+		return cmp.Or(replica, database, nearlyFull)
+	}
+	return cmp.Or(replica, blobs, nearlyFull)
+}
 
 // checkReplicaSpace returns a warning if a node has no room for the rows that it lacks. Neither node can delete any then.
 func (r *Reader) checkReplicaSpace(st *api.Status) *api.SpaceWarning {
@@ -40,20 +63,15 @@ func (r *Reader) checkReplicaSpace(st *api.Status) *api.SpaceWarning {
 
 // checkBlobSpace returns a warning if a limit on inputs and outputs refuses jobs, or is about to. It names no client,
 // since clients read the status too.
-func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
-	p := r.store.Blobs.Pressure()
+func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure) *api.SpaceWarning {
 	used, left := p.Files.Used, p.Files.Limit-p.Files.Used
 	arriving := r.store.Blobs.Parking().Bytes
 	enlarge := "enlarge the disk of node " + st.Node
 	raiseAbove := func(limit int64) string {
-		raise := "raise --max-content-bytes above " + formatBytes(float64(limit))
-		switch {
-		case in.Space.Free-in.Space.Reserve() <= left+arriving+used/9: // the disk is the limit
+		if in.Space.Free-in.Space.Reserve() <= left+arriving+used/9 { // the disk is the limit
 			return enlarge
-		case r.cfg.MaxContentBytes > 0:
-			return raise
 		}
-		return enlarge + ", or " + raise
+		return "raise --max-content-bytes above " + formatBytes(float64(limit))
 	}
 	peerLeft, isKnown := int64(0), false
 	if st.Peer.Heard && r.cfg.PeerRoom != nil {
@@ -65,6 +83,9 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput) *api.SpaceWarning
 	case IsShortOfInodes(in.Space):
 		w.Problem = fmt.Sprintf("the disk has %s left, and each input or output above 4 KiB needs one", jobs.Plural(int64(in.Space.FreeInodes), "inode"))
 		w.Advice = enlarge
+		if uint64(p.Inodes.Used) < in.Space.Inodes/2 {
+			return &api.SpaceWarning{Problem: "other files use up the inodes: " + w.Problem, Advice: "remove other files, or " + enlarge}
+		}
 	case isNearLimit(used+arriving, left-arriving):
 		w.Problem = fmt.Sprintf("inputs and outputs need %s, and are refused at %s", formatBytes(float64(used+arriving)), formatBytes(float64(p.Files.Limit)))
 		w.Advice = raiseAbove(max(p.Files.Limit, used+arriving))
@@ -74,26 +95,16 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput) *api.SpaceWarning
 	case isKnown && isNearLimit(used, peerLeft):
 		w.Problem = fmt.Sprintf("%s has %s left for its copy of the inputs and outputs", PeerName(&st.Peer), formatBytes(float64(peerLeft)))
 		w.Advice = "enlarge the disk of " + PeerName(&st.Peer) + ", or raise its --max-content-bytes if that is set"
+		return &w
 	default:
 		return nil
 	}
-	if in.obstacle != "" {
-		w.Problem += "; no output is deleted early because " + in.obstacle
-	}
-	switch {
-	case st.Peer.Session == "down" && in.minRetention > 0:
-		w.Advice += "; or start " + PeerName(&st.Peer)
-	case st.Peer.InStep || !in.isPaired:
-		w.Advice += "; or set or shorten --min-retention on every node"
-	}
-	w.Advice += "; or erase outputs with 'workmanager job cancel --purge --state completed --kind KIND', or inputs with the state failed or queued"
-	return &w
-}
 
-// joinWarnings combines two warnings, either of which may be nil.
-func joinWarnings(blobs, database *api.SpaceWarning) *api.SpaceWarning {
-	if blobs == nil || database == nil {
-		return cmp.Or(blobs, database)
+	if st.Peer.Session == "down" && in.minRetention > 0 {
+		w.Problem += "; no output is deleted early because " + in.obstacle
+		w.Advice += ", or start " + PeerName(&st.Peer)
+	} else {
+		w.Advice += ", or erase jobs' data with 'workmanager job cancel --purge --kind KIND --state STATE'"
 	}
-	return &api.SpaceWarning{Problem: blobs.Problem + "; " + database.Problem, Advice: blobs.Advice + "; for the database, " + database.Advice}
+	return &w
 }

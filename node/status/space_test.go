@@ -234,10 +234,13 @@ func TestStatus_warnsOfLimitsOnBlobs(t *testing.T) {
 		owner          string
 		want, unwanted string
 	}{
-		"room":   {roomy, 480_000, "alice", "", "refused"},
-		"share":  {roomy, 420_000, "alice", "raise --max-content-bytes above 410 KiB", "alice"},
-		"files":  {roomy, 110_000, "", "raise --max-content-bytes above 107 KiB", "enlarge"},
-		"inodes": {disk.Space{Total: roomy.Total, Free: roomy.Free, Inodes: 1000, FreeInodes: 99}, 0, "", "99 inodes left", "--max-content-bytes"},
+		"room":                       {roomy, 480_000, "alice", "", "refused"},
+		"a laptop":                   {disk.Space{Total: 500 << 30, Free: 1 << 30}, 0, "", "", "disk"},
+		"other files":                {disk.Space{Total: 1 << 30, Free: 23 << 20}, 0, "", "other files fill the disk: 23 MiB are free, and jobs are refused below 20 MiB", "purge"},
+		"other files at the reserve": {disk.Space{Total: 1000 << 20, Free: 20<<20 + 400_000}, 110_000, "", "remove other files", "purge"},
+		"share":                      {roomy, 420_000, "alice", "raise --max-content-bytes above 410 KiB", "alice"},
+		"files":                      {roomy, 110_000, "", "raise --max-content-bytes above 107 KiB", "enlarge"},
+		"inodes":                     {disk.Space{Total: roomy.Total, Free: roomy.Free, Inodes: 1000, FreeInodes: 99}, 0, "", "99 inodes left", "--max-content-bytes"},
 	} {
 		opt := store.Options{StatDisk: func(string) (disk.Space, error) { return tc.space, nil }, Limits: jobs.DefaultLimits()}
 		opt.Limits.ContentBytes = tc.maxBytes

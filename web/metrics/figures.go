@@ -278,7 +278,7 @@ var statusMetrics = []statusMetric{
 		singleSample(func(s *api.Status) int64 { return s.WALBytes })},
 	{"workmanager_disk_free_bytes", "Free space on the database's file system.", prometheus.GaugeValue, nil,
 		singleSample(func(s *api.Status) int64 { return s.DiskFreeBytes })},
-	{"workmanager_store_space_warning", "1 if a limit on storage refuses jobs, or soon will: the room for the database or for files, a client's share, or the inodes.", prometheus.GaugeValue, nil,
+	{"workmanager_store_space_warning", "1 if a limit on storage refuses jobs, or soon will: the disk's free space, the room for the database or for files, a client's share, or the inodes.", prometheus.GaugeValue, nil,
 		singleSample(func(s *api.Status) int { return boolToInt(s.SpaceWarning != nil) })},
 	{"workmanager_last_backup_timestamp_seconds", "When the last complete backup of this node started, in seconds since 1970; 0 if there was none.", prometheus.GaugeValue, nil,
 		singleSample(func(s *api.Status) int64 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -29,18 +30,25 @@ func statusCheck(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if nodes < 1 || nodes > 2 {
 		return term.Usagef("--min-nodes must be 1 or 2: %d given", nodes)
 	}
-	cl := term.SelectedClient(c, private)
-	defer cl.Close()
+
+	clients := splitClient(c, term.SelectedClient(c, private))
+	defer clients.close()
 	ctx, cancel := context.WithTimeout(c.Context, checkTimeout)
 	defer cancel()
-	s, err := cl.Status(ctx)
-	if err != nil && c.Context.Err() != nil {
+	answers, err := clients.status(ctx)
+	if c.Context.Err() != nil {
 		return c.Context.Err()
 	}
-	out := doctor.CheckHealth(s, c.Duration("max-oldest"), c.Duration("max-lag"), nodes)
+
+	var out doctor.Health
 	if err != nil {
 		out = doctor.UnknownHealth(err)
+	} else {
+		check := doctor.HealthCheck{MaxQueueAge: c.Duration("max-oldest"), MaxLag: c.Duration("max-lag"), MinNodes: nodes, NamesNodes: len(clients) > 1}
+		out = doctor.CheckHealth(answers.statuses, check)
+		out.Summary = strings.Join(append(answers.failures, out.Summary), "; ")
 	}
+
 	if f := term.FormatOrTable(c); f != term.FormatTable {
 		if err := term.PrintJSON(ui.Stdout, f, out); err != nil {
 			return err

@@ -12,6 +12,7 @@
 //	queue.go         queue pause and resume; queuelimit.go has queue limit
 //	registry.go      program; programfiles.go collects its files, and rollout.go waits for the fleet
 //	status.go        status; check.go and live.go have its checks for monitoring and for containers
+//	status_nodes.go  asks both nodes at once
 //	fleet.go         fleet
 //	quarantine.go    quarantine
 //

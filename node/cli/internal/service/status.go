@@ -55,16 +55,23 @@ func showStatus(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if c.Bool("check") {
 		return statusCheck(c, ui, private)
 	}
+
 	cl, done := clientOrPrivate(c, private)
 	defer done()
 	watch, f := c.Generic("watch").(*term.OptionalInterval), term.Format(c)
+	clients := nodeClients{cl}
+	if f == term.FormatTable {
+		clients = splitClient(c, cl)
+		defer clients.close()
+	}
 	if !watch.On {
-		s, err := cl.Status(c.Context)
+		answers, err := clients.status(c.Context)
 		if err != nil {
 			return err
 		}
-		return printStatus(ui.Stdout, f, s, fetchStatusDetails(c.Context, cl, f, &s))
+		return printStatus(ui.Stdout, f, answers.statuses[0], fetchStatusDetails(c.Context, answers, f))
 	}
+
 	if f == term.FormatJSON {
 		f = term.FormatJSONL // a stream has one document per line
 	}
@@ -75,13 +82,13 @@ func showStatus(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for hasResponded := false; ; hasResponded = true {
-		s, err := cl.Status(c.Context)
+		answers, err := clients.status(c.Context)
 		switch {
 		case err == nil:
 			if f == term.FormatTable && screen.IsTerminal(ui.Stdout) {
 				fmt.Fprint(ui.Stdout, "\x1b[H\x1b[2J")
 			}
-			if err := printStatus(ui.Stdout, f, s, fetchStatusDetails(c.Context, cl, f, &s)); err != nil {
+			if err := printStatus(ui.Stdout, f, answers.statuses[0], fetchStatusDetails(c.Context, answers, f)); err != nil {
 				return err
 			}
 		case c.Context.Err() != nil || !hasResponded || !isTransient(err):
@@ -101,10 +108,13 @@ func showStatus(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 type statusDetails struct {
 	runs     []api.Run
 	retrying api.Matched
+	peer     *api.Status // nil unless the peer has answered too
+	failures []string    // see nodeAnswers
 }
 
-func fetchStatusDetails(ctx context.Context, cl *client.Client, f string, s *api.Status) statusDetails {
-	details := statusDetails{runs: activeRuns(ctx, cl, f, s)}
+func fetchStatusDetails(ctx context.Context, a nodeAnswers, f string) statusDetails {
+	cl, s := a.client, &a.statuses[0]
+	details := statusDetails{runs: activeRuns(ctx, cl, f, s), peer: a.peer(), failures: a.failures}
 	if f != term.FormatTable || s.AllKinds.Delayed == 0 { // a retrying job counts as delayed
 		return details
 	}
@@ -175,6 +185,24 @@ func otherPeerProblems(s api.Status) []string {
 	return problems
 }
 
+// printOtherNode prints the problems that only the peer's own status shows.
+func printOtherNode(stdout io.Writer, details statusDetails) {
+	for _, failure := range details.failures {
+		fmt.Fprintf(stdout, "Warning: %s.\n", display.Printable(failure))
+	}
+	if details.peer != nil {
+		for _, problem := range doctor.NodeProblems(details.peer) {
+			fmt.Fprintf(stdout, "Node %s: %s.\n", details.peer.Node, display.Printable(problem))
+		}
+	}
+}
+
+func nodeRow(s api.Status, cores any) []any {
+	size := func(n int64) string { return humanize.IBytes(uint64(max(0, n))) }
+	uptime := display.Duration(s.Now.Sub(s.StartedAt))
+	return []any{s.Node, nodeState(s), cores, size(s.StoreBytes + s.WALBytes), size(s.DiskFreeBytes), uptime, display.Version(s.Version, s.Release)}
+}
+
 func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails) error {
 	if f != term.FormatTable {
 		return term.PrintJSON(stdout, f, s)
@@ -213,6 +241,8 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	if w := s.SpaceWarning; w != nil {
 		fmt.Fprintf(stdout, "Space is running out: %s.\nTo make room, %s.\n", w.Problem, w.Advice)
 	}
+	printOtherNode(stdout, details)
+
 	peer := s.Peer
 	here := 0 // the cores of this node's hash workers, which the peer may count too
 	listed := 0
@@ -228,20 +258,24 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	if err := term.PrintTable(stdout, []string{"QUEUED", "RUNNING", "COMPLETED", "FAILED", "CANCELLED", "WORKERS"}, totals); err != nil {
 		return err
 	}
-	nodes := [][]any{{s.Node, nodeState(s), here, humanize.IBytes(uint64(max(0, s.StoreBytes+s.WALBytes))),
-		humanize.IBytes(uint64(max(0, s.DiskFreeBytes))), display.Duration(s.Now.Sub(s.StartedAt)), display.Version(s.Version, s.Release)}}
+	nodes := [][]any{nodeRow(s, here)}
 	if peer.Session != api.SessionNone {
 		var cores any = "unknown"
 		if peer.Heard {
 			cores = peer.Workers
 		}
-		nodes = append(nodes, []any{cmp.Or(peer.Node, "?"), peerState(peer), cores})
+		if p := details.peer; p != nil {
+			nodes = append(nodes, nodeRow(*p, cores))
+		} else {
+			nodes = append(nodes, []any{cmp.Or(peer.Node, "?"), peerState(peer), cores})
+		}
 	}
 	err := term.PrintTable(stdout,
 		[]string{"NODE", "STATE", "HASH CORES", "STORE", "DISK FREE", "UP", "VERSION"}, nodes)
 	if err != nil {
 		return err
 	}
+
 	if since := s.HistorySince; since != nil {
 		fmt.Fprintf(stdout, "The job history reaches back %s, to %s.\n", display.Duration(max(s.Now.Sub(*since), 0)), since.Local().Format(time.DateTime))
 	}

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,78 +37,173 @@ func UnknownHealth(err error) Health {
 	return Health{State: healthStates[HealthUnknown], Code: HealthUnknown, Problems: []string{err.Error()}, Summary: err.Error()}
 }
 
-// CheckHealth evaluates a node's status. maxQueueAge limits how long a job may be queued (0 means no limit), maxLag
-// limits the replication lag, and nodes is the number of nodes that must be up.
-func CheckHealth(s api.Status, maxQueueAge, maxLag time.Duration, nodes int) Health {
-	critical, warnings := []string{}, []string{}
-	addIf := func(list *[]string, isTrue bool, format string, args ...any) {
-		if isTrue {
-			*list = append(*list, fmt.Sprintf(format, args...))
+// HealthCheck has the settings of CheckHealth.
+type HealthCheck struct {
+	MaxQueueAge time.Duration // how long a job may be queued; 0 means no limit
+	MaxLag      time.Duration // of the replication
+	MinNodes    int           // that must be up
+	NamesNodes  bool          // a node's problem begins with its name
+}
+
+// CheckHealth evaluates the statuses of one or both nodes. The first status supplies the figures, and the number of
+// nodes that are up: two nodes that cannot reach each other count as one.
+func CheckHealth(statuses []api.Status, check HealthCheck) Health {
+	first := &statuses[0]
+	found := findings{HealthCheck: check}
+	isPeerUp := first.Peer.Heard || first.Peer.Session == "sync" || first.Peer.Session == "catchup"
+	if check.MinNodes > 1 && !isPeerUp {
+		found.add(HealthCritical, "nodes", "only 1 of %d nodes is up", check.MinNodes)
+	}
+	for i := range statuses {
+		found.node = statuses[i].Node
+		found.checkNode(&statuses[i])
+		found.checkCertificates(&statuses[i])
+		found.checkQueue(&statuses[i])
+	}
+
+	slices.SortStableFunc(found.problems, func(a, b problem) int { return b.code - a.code })
+	h := Health{Problems: []string{}}
+	isListed := map[string]bool{}
+	for _, p := range found.problems {
+		if p.subject == ofNode || !isListed[p.subject] {
+			isListed[p.subject] = true
+			h.Problems = append(h.Problems, p.text)
+			h.Code = max(h.Code, p.code)
 		}
 	}
-	up := 1
-	if s.Peer.Heard || s.Peer.Session == "sync" || s.Peer.Session == "catchup" {
-		up = 2 // the peer has just responded, or replication is running
-	}
-	open := s.Queued + s.Leased
-	addIf(&critical, !s.Writable, "new jobs are refused: %s", s.WriteProblem)
-	addIf(&critical, s.ValueAlarms() > 0, "%s detected", jobs.Plural(s.ValueAlarms(), "conflicting value"))
-	for _, kind := range s.ProgramConflicts {
-		critical = append(critical, "alarm: "+jobs.DescribeConflict(kind))
-	}
-	addIf(&critical, s.Peer.Compare.Alarms > 0, "%s damaged", jobs.Plural(s.Peer.Compare.Alarms, "row"))
-	addIf(&critical, status.BlobAlarm(&s) != "", "%s", status.BlobAlarm(&s))
-	addIf(&critical, open > 0 && s.Workers == 0, "%s and no hash worker", jobs.Plural(open, "hash job"))
-	addIf(&critical, up < nodes, "only %d of %d nodes is up", up, nodes)
-	if c := s.Certificate; c != nil {
-		left := min(c.DaysLeft, c.CADaysLeft)
-		if days, isSoon := apiDaysLeft(&s); isSoon {
-			left = min(left, days)
+	h.State = healthStates[h.Code]
+	h.Summary = strings.Join(append(h.Problems, describeFigures(first)), "; ")
+	return h
+}
+
+// NodeProblems returns the problems of a node, without those of the whole queue.
+func NodeProblems(s *api.Status) (texts []string) {
+	found := findings{HealthCheck: HealthCheck{MaxLag: status.InFlight}}
+	found.checkNode(s)
+	found.checkCertificates(s)
+	for _, p := range found.problems {
+		if p.subject == ofNode {
+			texts = append(texts, p.text)
 		}
-		list := &warnings
-		if left < 7 {
-			list = &critical
-		}
-		addIf(list, left < WarnDays, "a certificate %s", describeExpiry(left))
 	}
-	if at := s.AllKinds.UnservedSince; at != nil && maxQueueAge > 0 {
-		age := s.Now.Sub(*at)
-		addIf(&warnings, age > maxQueueAge, "%s without a worker for %s", jobs.Plural(s.AllKinds.Unserved, "program job"), display.Duration(age))
-	}
-	addIf(&warnings, s.AllKinds.RefusedOutputs > 0, "no space for the output of %s: free disk space or raise --max-content-bytes", jobs.Plural(s.AllKinds.RefusedOutputs, "job"))
-	addIf(&warnings, s.AllKinds.SetAside > 0, "%s set aside for failing jobs that succeed on other workers", jobs.Plural(s.AllKinds.SetAside, "worker"))
-	if at := s.OldestQueuedAt; at != nil && maxQueueAge > 0 {
-		age := s.Now.Sub(*at)
-		addIf(&warnings, age > maxQueueAge, "the oldest job has been queued for %s", display.Duration(age))
-	}
-	warnings = append(warnings, status.Apart(&s, maxLag)...) // why some rows may be on one disk only
-	addIf(&warnings, display.Seconds(s.Peer.SkewSeconds).Abs() >= FailSkew, "the clocks of the two nodes differ by %s", display.Duration(display.Seconds(s.Peer.SkewSeconds).Abs()))
-	addIf(&warnings, len(s.Audit.Quarantined) > 0, "%s quarantined", jobs.Plural(len(s.Audit.Quarantined), "worker"))
-	addIf(&warnings, s.Fleet.Paused != "", "launches are paused: %s", s.Fleet.Paused)
-	if w := s.SpaceWarning; w != nil {
-		warnings = append(warnings, fmt.Sprintf("%s (%s)", w.Problem, w.Advice))
-	}
-	for _, stranded := range s.Stranded {
-		warnings = append(warnings, fmt.Sprintf("%s (%s)", DescribeStranded(stranded), stranded.Advice))
-	}
-	for _, u := range s.Unconfined { // why workers run programs without a sandbox
-		warnings = append(warnings, fmt.Sprintf("%s (%s)", DescribeUnconfined(u), worker.SandboxHint(u.Cause)))
-	}
-	code := HealthOK
-	switch {
-	case len(critical) > 0:
-		code = HealthCritical
-	case len(warnings) > 0:
-		code = HealthWarning
-	}
-	problems := append(critical, warnings...)
+	return texts
+}
+
+func describeFigures(s *api.Status) string {
 	all := s.AllJobs()
 	queued := jobs.Plural(all.Queued, "job") + " queued"
 	if n := s.AllKinds.Delayed; n > 0 {
 		queued += " (" + jobs.Commas(n) + " delayed)"
 	}
-	figures := fmt.Sprintf("node %s, %s, %d leased, %s", s.Node, queued, all.Leased, status.DescribeWorkers(&s))
-	return Health{State: healthStates[code], Code: code, Problems: problems, Summary: strings.Join(append(problems, figures), "; ")}
+	return fmt.Sprintf("node %s, %s, %d leased, %s", s.Node, queued, all.Leased, status.DescribeWorkers(s))
+}
+
+type problem struct {
+	code int
+	// subject identifies a problem of the whole queue, which the nodes may report with different figures. It is ofNode
+	// for any other.
+	subject string
+	text    string
+}
+
+const ofNode = ""
+
+// findings collects the problems of a HealthCheck.
+type findings struct {
+	HealthCheck
+	node     string // whose status is being checked
+	problems []problem
+}
+
+func (f *findings) add(code int, subject, format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if subject == ofNode && f.NamesNodes {
+		text = "node " + f.node + ": " + text
+	}
+	f.problems = append(f.problems, problem{code, subject, text})
+}
+
+func (f *findings) checkNode(s *api.Status) {
+	if !s.Writable {
+		f.add(HealthCritical, ofNode, "new jobs are refused: %s", s.WriteProblem)
+	}
+	if n := s.ValueAlarms(); n > 0 {
+		f.add(HealthCritical, ofNode, "%s detected", jobs.Plural(n, "conflicting value"))
+	}
+	if n := s.Peer.Compare.Alarms; n > 0 {
+		f.add(HealthCritical, ofNode, "%s damaged", jobs.Plural(n, "row"))
+	}
+	if alarm := status.BlobAlarm(s); alarm != "" {
+		f.add(HealthCritical, ofNode, "%s", alarm)
+	}
+
+	if n := s.AllKinds.RefusedOutputs; n > 0 {
+		f.add(HealthWarning, ofNode, "no space for the output of %s: free disk space or raise --max-content-bytes", jobs.Plural(n, "job"))
+	}
+	for _, why := range status.Apart(s, f.MaxLag) { // why some rows may be on one disk only
+		f.add(HealthWarning, ofNode, "%s", why)
+	}
+	if w := s.SpaceWarning; w != nil {
+		f.add(HealthWarning, ofNode, "%s (%s)", w.Problem, w.Advice)
+	}
+}
+
+// checkCertificates reports the certificate that expires first.
+func (f *findings) checkCertificates(s *api.Status) {
+	c := s.Certificate
+	if c == nil {
+		return
+	}
+	left, subject := c.DaysLeft, ofNode
+	if days, isSoon := apiDaysLeft(s); isSoon {
+		left = min(left, days)
+	}
+	if c.CADaysLeft <= left {
+		left, subject = c.CADaysLeft, "authority"
+	}
+
+	switch {
+	case left < criticalDays:
+		f.add(HealthCritical, subject, "a certificate %s", describeExpiry(left))
+	case left < WarnDays:
+		f.add(HealthWarning, subject, "a certificate %s", describeExpiry(left))
+	}
+}
+
+func (f *findings) checkQueue(s *api.Status) {
+	for _, kind := range s.ProgramConflicts {
+		f.add(HealthCritical, "conflict "+kind, "alarm: %s", jobs.DescribeConflict(kind))
+	}
+	if open := s.Queued + s.Leased; open > 0 && s.Workers == 0 {
+		f.add(HealthCritical, "hash workers", "%s and no hash worker", jobs.Plural(open, "hash job"))
+	}
+
+	isOld := func(at *time.Time) bool { return at != nil && f.MaxQueueAge > 0 && s.Now.Sub(*at) > f.MaxQueueAge }
+	if at := s.AllKinds.UnservedSince; isOld(at) {
+		f.add(HealthWarning, "unserved", "%s without a worker for %s", jobs.Plural(s.AllKinds.Unserved, "program job"), display.Duration(s.Now.Sub(*at)))
+	}
+	if at := s.OldestQueuedAt; isOld(at) {
+		f.add(HealthWarning, "oldest", "the oldest job has been queued for %s", display.Duration(s.Now.Sub(*at)))
+	}
+	if skew := display.Seconds(s.Peer.SkewSeconds).Abs(); skew >= FailSkew {
+		f.add(HealthWarning, "clocks", "the clocks of the two nodes differ by %s", display.Duration(skew))
+	}
+
+	if n := s.AllKinds.SetAside; n > 0 {
+		f.add(HealthWarning, "set aside", "%s set aside for failing jobs that succeed on other workers", jobs.Plural(n, "worker"))
+	}
+	if n := len(s.Audit.Quarantined); n > 0 {
+		f.add(HealthWarning, "quarantined", "%s quarantined", jobs.Plural(n, "worker"))
+	}
+	if s.Fleet.Paused != "" {
+		f.add(HealthWarning, "paused", "launches are paused: %s", s.Fleet.Paused)
+	}
+	for _, x := range s.Stranded {
+		f.add(HealthWarning, "stranded "+x.Program+x.Advice, "%s (%s)", DescribeStranded(x), x.Advice)
+	}
+	for _, u := range s.Unconfined {
+		f.add(HealthWarning, fmt.Sprint("unconfined ", u.Cause, u.Fleet), "%s (%s)", DescribeUnconfined(u), worker.SandboxHint(u.Cause))
+	}
 }
 
 // CertificateProblems returns a sentence for each certificate that expires soon.

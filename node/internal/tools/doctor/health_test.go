@@ -1,12 +1,16 @@
 package doctor
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"workmanager/web/api"
 )
+
+// queueProblems are the rows of TestCheckHealth that concern the whole queue.
+var queueProblems = strings.Fields("no_worker old clocks authority quarantined paused paused_follower programs stranded unconfined set_aside unserved")
 
 func TestCheckHealth(t *testing.T) {
 	now := time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
@@ -57,14 +61,42 @@ func TestCheckHealth(t *testing.T) {
 		"unconfined": {func(s *api.Status) {
 			s.Unconfined = []api.Unconfined{{Cause: "kernel.apparmor_restrict_unprivileged_userns", Workers: 2}}
 		}, 1, HealthWarning, "without a sandbox on 2 workers: sysctl kernel.apparmor_restrict_unprivileged_userns"},
+		"authority":      {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: 2, CADaysLeft: 2} }, 1, HealthCritical, "a certificate expires in 2 days"},
+		"blobs":          {func(s *api.Status) { s.Content = &api.ContentStatus{LostJobs: 1} }, 1, HealthCritical, "1 job lost an input or output"},
+		"outputs":        {func(s *api.Status) { s.AllKinds.RefusedOutputs = 1 }, 1, HealthWarning, "no space for the output of 1 job"},
+		"set_aside":      {func(s *api.Status) { s.AllKinds.SetAside = 1 }, 1, HealthWarning, "1 worker set aside"},
+		"unserved":       {func(s *api.Status) { s.AllKinds.Unserved, s.AllKinds.UnservedSince = 1, new(now.Add(-time.Hour)) }, 1, HealthWarning, "1 program job without a worker"},
 		"critical_first": {func(s *api.Status) { s.Peer.LagSeconds, s.Peer.UnderReplicated, s.Alarms = 6, 1, 1 }, 1, HealthCritical, "1 conflicting value detected; node b is still"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := healthy
 			row.change(&s)
-			got := CheckHealth(s, 10*time.Minute, 5*time.Second, row.nodes)
+			check := HealthCheck{MaxQueueAge: 10 * time.Minute, MaxLag: 5 * time.Second, MinNodes: row.nodes}
+			got := CheckHealth([]api.Status{s}, check)
 			if got.Code != row.code || got.State != healthStates[row.code] || !strings.Contains(got.Summary, row.want) || (len(got.Problems) > 0) != (row.code > 0) {
 				t.Errorf("CheckHealth() = %+v, want %s with %q", got, healthStates[row.code], row.want)
+			}
+
+			// Only the first node counts the nodes that are up.
+			check.MinNodes = 1
+			alone := CheckHealth([]api.Status{s}, check)
+			want, copies := alone.Problems, 1
+			if !slices.Contains(queueProblems, name) {
+				copies = 2
+				for i := range want {
+					want[i] = "node second: " + want[i]
+				}
+			}
+			check.NamesNodes = true
+			second := s
+			second.Node = "second"
+			if got := CheckHealth([]api.Status{healthy, second}, check); got.Code != alone.Code || !slices.Equal(got.Problems, want) {
+				t.Errorf("at the second node alone: got %+v, want %s with %q", got, alone.State, want)
+			}
+
+			second.Now = now.Add(time.Second)
+			if got := CheckHealth([]api.Status{s, second}, check); len(got.Problems) != copies*len(want) {
+				t.Errorf("at both nodes: got %q, want each problem %d times", got.Problems, copies)
 			}
 		})
 	}

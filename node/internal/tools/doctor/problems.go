@@ -16,6 +16,8 @@ import (
 const (
 	// WarnDays is the number of days before a certificate expires at which warnings begin.
 	WarnDays = 30
+	// criticalDays is the number below which status --check is critical.
+	criticalDays = 7
 	// warnSkew is the smallest clock difference to warn about.
 	warnSkew = 500 * time.Millisecond
 	// FailSkew is the clock difference at which displayed times, retention and token expiry go wrong.
