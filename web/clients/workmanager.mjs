@@ -150,12 +150,12 @@ import { inspect, types } from "node:util";
  */
 
 /**
- * The filter of cancel, retry and reschedule. Two type parameters of these methods, which no caller sets, let a
+ * The filter or list of cancel, retry and reschedule. Two type parameters of these methods, which no caller sets, let a
  * subclass or a stub implement only the overload for a job:
  *
  * - TypeScript replaces Erased with any when it compares overloads, so any method matches the overload for a filter.
  * - Hidden is any in a call, which selects both branches below. In a stub it selects the first, which no value has.
- *   A parameter without an annotation is then a job or an ID, provided that both overloads have equal type parameters.
+ *   A parameter without an annotation is then a job or an ID, provided that all overloads have equal type parameters.
  * @template Options
  * @template Hidden
  * @typedef {Hidden extends string ? string & {id: never} : Options & {id?: never}} FilterArgument
@@ -164,7 +164,7 @@ import { inspect, types } from "node:util";
 /** @typedef {{delay?: Duration, runAt?: Date | string}} RescheduleOptions */
 
 /**
- * The result of cancel, retry or reschedule with a filter.
+ * The result of cancel, retry or reschedule with a list or a filter.
  * @typedef {object} Action
  * @property {number} matched
  * @property {number} changed
@@ -674,6 +674,7 @@ const MAX_DELAY = 366 * DAY;
 /** @type {Record<string, number[]>} */
 const DURATION_RANGES = { timeout: [0, 30 * DAY], delay: [0, MAX_DELAY], max_backoff: [0.001, DAY], catch_up: [0, MAX_DELAY] };
 const MAX_INTEGERS = { priority: 9, retries: 100 };
+const MAX_ACTION_JOBS = 10_000;
 const MAX_TEXT_BYTES = 255;
 const MAX_HEADERS_BYTES = 2 << 10; // of all names and values
 const MAX_ARGS_BYTES = 64 << 10;
@@ -783,11 +784,22 @@ function checkHeaders(headers, overrides) {
 }
 
 /**
- * Reports whether the target of an action is a filter, and not a job or its ID.
+ * Reports whether the target of an action is a filter, and not a job, its ID or a list.
  * @param {unknown} target
  */
 function isFilter(target) {
-  return typeof target === "object" && target !== null && !("id" in target);
+  return typeof target === "object" && target !== null && !("id" in target) && !Array.isArray(target);
+}
+
+/**
+ * Returns the distinct IDs of an action's list.
+ * @param {(Job | string)[]} jobs
+ */
+function listedIDs(jobs) {
+  const ids = Array.from(jobs, (job) => (typeof job === "string" ? job : job?.id));
+  if (ids.some((id) => typeof id !== "string")) throw new TypeError("each element of the list must be a job, or its ID as a string");
+  if (ids.length > MAX_ACTION_JOBS) throw invalid(`a list can have at most ${MAX_ACTION_JOBS} jobs, not ${ids.length}; use a filter`);
+  return [...new Set(ids)];
 }
 
 /**
@@ -3214,7 +3226,7 @@ const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earli
  * The methods by which cancel, retry, reschedule and jobs reach the jobs. FakeClient has its own.
  * @typedef {object} JobAccess
  * @property {(action: ActionName, job: Job | string, start: Start) => Promise<Job>} changeOne
- * @property {(action: ActionName, params: FilterParams, dryRun: boolean, start: Start) => Promise<Action>} changeMatching
+ * @property {(action: ActionName, selection: FilterParams | string[], dryRun: boolean, start: Start) => Promise<Action>} changeMatching
  * @property {(params: FilterParams, signal?: AbortSignal) => AsyncIterable<Job> | Iterable<Job>} matchingJobs
  */
 
@@ -3357,6 +3369,15 @@ export class Client {
    * @returns {Promise<Action | Erased>}
    */
   /**
+   * Cancels the jobs of a list, as one action.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<readonly (Job | string)[], Hidden> | Erased} jobs
+   * @param {{dryRun?: boolean} | Erased} [options]
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
    * Cancels a job and returns it. A job that has ended does not change.
    * @template {never} [Erased=never]
    * @template {string} [Hidden=any]
@@ -3375,6 +3396,15 @@ export class Client {
    * @template {string} [Hidden=any]
    * @overload
    * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Retries the failed jobs of a list, as one action.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<readonly (Job | string)[], Hidden> | Erased} jobs
+   * @param {{dryRun?: boolean} | Erased} [options]
    * @returns {Promise<Action | Erased>}
    */
   /**
@@ -3400,6 +3430,15 @@ export class Client {
    * @returns {Promise<Action | Erased>}
    */
   /**
+   * Moves the start of the jobs of a list, as one action.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<readonly (Job | string)[], Hidden> | Erased} jobs
+   * @param {RescheduleOptions & {dryRun?: boolean} | Erased} [options]
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
    * Moves the start of a scheduled, snoozed or retrying job, by default to now, and returns the job.
    * @template {never} [Erased=never]
    * @template {string} [Hidden=any]
@@ -3411,6 +3450,7 @@ export class Client {
   /** @param {any[]} args */
   async reschedule(...args) {
     const [target, options] = args;
+    if (Array.isArray(target)) return this.#changeListed("reschedule", target, options);
     if (!isFilter(target)) {
       if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
       return this.#change("reschedule", target, options, rescheduleQuery(options));
@@ -3420,7 +3460,7 @@ export class Client {
   }
 
   /**
-   * Applies an action to a job or to the jobs that match a filter.
+   * Applies an action to a job, to a list of jobs, or to the jobs that match a filter.
    * @param {ActionName} action
    * @param {any} target
    * @param {any} options The caller's second argument. A dryRun in the wrong place must not be ignored.
@@ -3428,6 +3468,7 @@ export class Client {
    * @returns {Promise<Job | Action>}
    */
   #change(action, target, options, start) {
+    if (Array.isArray(target)) return this.#changeListed(action, target, options);
     if (!isFilter(target)) {
       if (target?.dryRun || options?.dryRun) throw new TypeError("dryRun cannot be combined with a job; give a job or a filter");
       return this.#access().changeOne(action, target, start);
@@ -3436,6 +3477,22 @@ export class Client {
     const { dryRun, ...filter } = target;
     if (Object.keys(filter).length === 0) throw new TypeError('give a job, its ID, or a filter such as { kind: "mail" }');
     return this.#access().changeMatching(action, filterParams(filter), Boolean(dryRun), start);
+  }
+
+  /**
+   * @param {ActionName} action
+   * @param {(Job | string)[]} jobs
+   * @param {RescheduleOptions & {dryRun?: boolean}} [options]
+   * @returns {Promise<Action>}
+   */
+  async #changeListed(action, jobs, options = {}) {
+    if (typeof options !== "object" || options instanceof Date) throw new TypeError(`${action} takes a list's options in an object, such as { dryRun: true }`);
+    const { dryRun, ...time } = options;
+    if (action !== "reschedule") rejectUnknown(time);
+    const start = rescheduleQuery(time);
+
+    if (jobs.length === 0) return { matched: 0, changed: 0, skipped: 0, why: undefined, would_change: dryRun ? 0 : undefined };
+    return this.#access().changeMatching(action, listedIDs(jobs), Boolean(dryRun), start);
   }
 
   /** @returns {JobAccess} */
@@ -3572,10 +3629,11 @@ class NodeAccess {
   }
 
   /** @type {JobAccess["changeMatching"]} */
-  async changeMatching(action, params, dryRun, start) {
-    const body = JSON.stringify({ do: action, filter: params, dry_run: dryRun, ...start });
+  async changeMatching(action, selection, dryRun, start) {
+    const target = Array.isArray(selection) ? { ids: selection } : { filter: selection };
+    const body = JSON.stringify({ do: action, ...target, dry_run: dryRun, ...start });
     const headers = { "Content-Type": "application/json" };
-    let progress = await confirmFilter(params, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
+    let progress = await confirmFilter(target.filter ?? {}, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
     while (!progress.ended) {
       await sleep(ACTION_POLL);
       progress = await this.#transport.json("GET", `/v1/actions/${segment(progress.id)}`);
@@ -3881,23 +3939,40 @@ export class FakeClient extends Client {
   };
 
   /** @type {JobAccess["changeMatching"]} */
-  #changeMatching = async (action, params, dryRun, start) => {
+  #changeMatching = async (action, selection, dryRun, start) => {
     checkOptions(start);
-    if (action === "reschedule" && !DELAYED_STATES.includes(params.state)) {
+    const ids = Array.isArray(selection) ? new Set(selection) : undefined;
+    const params = Array.isArray(selection) ? {} : selection;
+    if (action === "reschedule" && !ids && !DELAYED_STATES.includes(params.state)) {
       throw invalid("reschedule needs the state retrying, snoozed or scheduled");
     }
+
     const states = { cancel: ["queued", "leased"], retry: ["failed"], reschedule: ["queued"] }[action];
-    const matches = this.#matchingJobs(params);
+    const matches = this.#matchingJobs(params).filter((job) => !ids || ids.has(job.id));
     const inStates = matches.filter((job) => states.includes(job.state));
-    const matched = params.state ? matches.length : inStates.length;
+    const matched = ids?.size ?? (params.state ? matches.length : inStates.length);
     const changeable = inStates.filter((job) => !this.#exceedsRetryDelay(this.#find(job), start));
     if (dryRun) return { matched, changed: 0, skipped: 0, why: undefined, would_change: changeable.length };
+
+    if (ids) changeable.push(...matches.filter((job) => this.#isRepeated(action, job)));
     this.#apply(action, changeable.map((job) => this.#find(job)), start);
+
     const skipped = matched - changeable.length;
-    const reason = action === "reschedule" ? `the job ${RETRY_DELAY_RULE}` : `cannot ${action} a job that is ${params.state}`;
+    const state = params.state ?? `unknown or not ${states.join(" or ")}`;
+    const reason = changeable.length < inStates.length ? `the job ${RETRY_DELAY_RULE}` : `cannot ${action} a job that is ${state}`;
     const why = skipped > 0 ? reason : undefined;
     return { matched, changed: changeable.length, skipped, why, would_change: undefined };
   };
+
+  /**
+   * Reports whether an action was already applied to a job. In a list, a node counts such a job as changed.
+   * @param {ActionName} action
+   * @param {Job} job
+   */
+  #isRepeated(action, job) {
+    if (action === "retry") return job.state !== "failed" && this.#find(job).wasRetried;
+    return action === "cancel" && job.state === "cancelled";
+  }
 
   /** @param {FilterParams} params */
   #matchingJobs = (params) => {

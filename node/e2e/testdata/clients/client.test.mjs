@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
-import { createHash } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { getEventListeners, once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { describe, test } from "node:test";
@@ -427,6 +427,76 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
     const jobs = queue.jobs({ group: "a" });
     assert.equal((await jobs.next()).value, "match");
     await assert.rejects(jobs.next(), /cannot filter by group/);
+  });
+
+  test("ended follows an empty page with more", async (t) => {
+    const pages = [];
+    const { queue, requests } = await startProxy(t, { intercept: (_, response) => response.end(JSON.stringify(pages.shift())) });
+    for (const follow of [true, false]) {
+      pages.push({ jobs: [], more: true, cursor: "1" }, { jobs: ["match"], more: false, cursor: "2" });
+      assert.deepEqual((await queue.ended("rare", { follow }).next()).value, { job: "match", cursor: "2" });
+      assert.match(requests.at(-1).url, /after=1/);
+    }
+  });
+
+  test("a node and the fake change the same jobs of a list", async (t) => {
+    const kind = "listed";
+    for (const queue of [direct, new FakeClient()]) {
+      const failed = await queue.submit(kind);
+      const stop = startWorker(t, queue, { listed: () => Promise.reject(new Permanent("no such user")) });
+      await queue.wait(failed);
+      await stop();
+      const [scheduled] = await times(2, () => queue.submit(kind, "", { delay: "1h" }));
+      const counts = async (method, options) => {
+        const { matched, changed, skipped, why, would_change } = await queue[method]([failed, scheduled, scheduled.id, randomUUID()], options);
+        assert.equal(Boolean(why), skipped > 0);
+        return [matched, changed, skipped, would_change];
+      };
+      const countIn = async (state) => (await queue.cancel({ kind, state, dryRun: true })).matched;
+
+      for (const method of ["cancel", "retry", "reschedule"]) assert.deepEqual(await counts(method, { dryRun: true }), [3, 0, 0, 1]);
+      assert.deepEqual(await counts("reschedule", { delay: "2h" }), [3, 1, 2, undefined]);
+      assert.equal(await countIn("scheduled"), 2);
+      assert.deepEqual(await counts("reschedule"), [3, 1, 2, undefined]);
+      assert.equal(await countIn("scheduled"), 1);
+      for (const [method, changed] of [["retry", 1], ["retry", 1], ["cancel", 2], ["cancel", 2]]) {
+        assert.deepEqual(await counts(method), [3, changed, 3 - changed, undefined]);
+      }
+      assert.equal(await countIn("cancelled"), 2);
+    }
+  });
+
+  test("cancelling a list with a fan-out does not run its last step", async (t) => {
+    const group = "cancelled fan-out";
+    const member = await direct.submit("member", "", { group, parallel: true });
+    const last = await direct.submit("lastStep", "", { group });
+    startWorker(t, direct, { lastStep() {} });
+    const { queue, requests } = await startProxy(t, {
+      async intercept() {
+        if (requests.length > 1) await direct.wait(last); // it runs if the first request has released it
+      },
+    });
+
+    await queue.cancel([member, last]);
+    const { state, attempts } = await direct.get(last);
+    assert.deepEqual([state, attempts], ["cancelled", 0]);
+  });
+
+  test("a list that is empty or invalid sends nothing", async (t) => {
+    const proxy = await startProxy(t);
+    const ids = Array.from({ length: 10_001 }, (_, i) => `${i}`);
+    for (const queue of [proxy.queue, new FakeClient()]) {
+      for (const method of ["cancel", "retry", "reschedule"]) {
+        assert.equal((await queue[method]([])).matched, 0);
+        assert.equal((await queue[method]([], { dryRun: true })).would_change, 0);
+        for (const options of [60, new Date(), { kind: "a" }]) await assert.rejects(queue[method](["a"], options), TypeError);
+      }
+      await assert.rejects(queue.cancel(ids), /at most 10000/);
+      await assert.rejects(queue.cancel([undefined]), /each element/);
+      await assert.rejects(queue.retry(["a"], { delay: 60 }), TypeError);
+    }
+    assert.deepEqual(proxy.requests, []);
+    assert.equal((await new FakeClient().cancel(ids.slice(1))).skipped, 10_000);
   });
 
   test("many calls share one listener for each signal", async () => {

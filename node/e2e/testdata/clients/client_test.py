@@ -885,6 +885,77 @@ class FilterTest(NodeTest):
             self.assertRaisesRegex(workmanager.Error, "cannot filter by group", next, jobs)
 
 
+class ListTest(NodeTest):
+    def counts(self, method, jobs, **options):
+        action = getattr(self.client, method)(jobs, **options)
+        self.assertEqual(bool(action["why"]), action["skipped"] > 0)
+        return action["matched"], action["changed"], action["skipped"], action["would_change"]
+
+    def test_node_and_fake_change_the_same_jobs(self):
+        def handler(_):
+            raise workmanager.Permanent("no such user")
+
+        fake = workmanager.FakeClient({self.kind: handler})
+        for client in self.client, fake:
+            self.client = client
+            failed = self.submit()
+            if client is fake:
+                fake.drain()
+            else:
+                self.work_until_ended([failed], handler)
+            scheduled = self.submit(delay="1h")
+            unlisted = self.submit(delay="1h")
+            jobs = [failed, scheduled, scheduled["id"], str(uuid.uuid4())]
+
+            self.assertEqual(self.counts("cancel", jobs, dry_run=True), (3, 0, 0, 1))
+            self.assertEqual(self.counts("reschedule", tuple(jobs), delay="2h"), (3, 1, 2, None))
+            self.assertEqual(len(list(client.jobs(kind=self.kind, state="scheduled"))), 2)
+            self.assertEqual(self.counts("reschedule", {scheduled["id"]}), (1, 1, 0, None))
+            self.assertEqual([job["id"] for job in client.jobs(kind=self.kind, state="scheduled")], [unlisted["id"]])
+            for method, changed in ("retry", 1), ("retry", 1), ("cancel", 2), ("cancel", 2):
+                self.assertEqual(self.counts(method, jobs), (3, changed, 3 - changed, None))
+            self.assertEqual(
+                [job["state"] for job in client.jobs(kind=self.kind)], ["cancelled", "cancelled", "queued"]
+            )
+
+    def test_cancelled_fan_out_does_not_run_its_last_step(self):
+        def send_and_work(request, **options):
+            response = send(request, **options)
+            self.work_until_ended([last], lambda _: None)  # runs the last step if the request has released it
+            return response
+
+        member = self.client.submit("unserved", group=self.kind, parallel=True)
+        last = self.submit(group=self.kind)
+        with workmanager.Client() as canceller:
+            send = canceller._try_nodes
+            with mock.patch.object(canceller, "_try_nodes", send_and_work):
+                canceller.cancel([member, last])
+        last = self.client.get(last)
+        self.assertEqual((last["state"], last["attempts"]), ("cancelled", 0))
+
+    @mock.patch.object(workmanager.Client, "_try_nodes", side_effect=AssertionError)
+    def test_empty_or_invalid_list_sends_nothing(self, _):
+        ids = [str(number) for number in range(10_001)]
+        for client in self.client, workmanager.FakeClient():
+            self.client = client
+            for method in "cancel", "retry", "reschedule":
+                self.assertEqual(self.counts(method, []), (0, 0, 0, None))
+                self.assertEqual(self.counts(method, [], dry_run=True), (0, 0, 0, 0))
+            self.assertRaisesRegex(workmanager.Error, "at most 10000", client.cancel, ids)
+            self.assertRaisesRegex(TypeError, "each element", client.cancel, [None])
+            self.assertRaisesRegex(TypeError, "cannot be combined", client.cancel, [], kind=self.kind)
+        self.assertEqual(workmanager.FakeClient().cancel(ids[1:])["skipped"], 10_000)
+
+
+class FeedTest(NodeTest):
+    def test_ended_follows_an_empty_page_with_more(self):
+        pages = [{"jobs": [], "more": True, "cursor": "1"}, {"jobs": ["match"], "more": False, "cursor": "2"}]
+        for follow in True, False:
+            with mock.patch.object(self.client, "_try_nodes", side_effect=map(json.dumps, pages)) as send:
+                self.assertEqual(next(self.client.ended(follow=follow)), ("match", "2"))
+            self.assertEqual(send.call_args.args[0].query["after"], "1")
+
+
 class PasswordTest(unittest.TestCase):
     @mock.patch("socket.create_connection", side_effect=ConnectionRefusedError)
     def test_errors_and_warnings_omit_the_password_of_a_url(self, _):

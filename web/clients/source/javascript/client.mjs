@@ -12,6 +12,7 @@ import {
   filterParams,
   HeaderSource,
   isFilter,
+  listedIDs,
   rejectUnknown,
   rescheduleQuery,
   scheduleSpec,
@@ -38,7 +39,7 @@ const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earli
  * The methods by which cancel, retry, reschedule and jobs reach the jobs. FakeClient has its own.
  * @typedef {object} JobAccess
  * @property {(action: ActionName, job: Job | string, start: Start) => Promise<Job>} changeOne
- * @property {(action: ActionName, params: FilterParams, dryRun: boolean, start: Start) => Promise<Action>} changeMatching
+ * @property {(action: ActionName, selection: FilterParams | string[], dryRun: boolean, start: Start) => Promise<Action>} changeMatching
  * @property {(params: FilterParams, signal?: AbortSignal) => AsyncIterable<Job> | Iterable<Job>} matchingJobs
  */
 
@@ -181,6 +182,15 @@ export class Client {
    * @returns {Promise<Action | Erased>}
    */
   /**
+   * Cancels the jobs of a list, as one action.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<readonly (Job | string)[], Hidden> | Erased} jobs
+   * @param {{dryRun?: boolean} | Erased} [options]
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
    * Cancels a job and returns it. A job that has ended does not change.
    * @template {never} [Erased=never]
    * @template {string} [Hidden=any]
@@ -199,6 +209,15 @@ export class Client {
    * @template {string} [Hidden=any]
    * @overload
    * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Retries the failed jobs of a list, as one action.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<readonly (Job | string)[], Hidden> | Erased} jobs
+   * @param {{dryRun?: boolean} | Erased} [options]
    * @returns {Promise<Action | Erased>}
    */
   /**
@@ -224,6 +243,15 @@ export class Client {
    * @returns {Promise<Action | Erased>}
    */
   /**
+   * Moves the start of the jobs of a list, as one action.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<readonly (Job | string)[], Hidden> | Erased} jobs
+   * @param {RescheduleOptions & {dryRun?: boolean} | Erased} [options]
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
    * Moves the start of a scheduled, snoozed or retrying job, by default to now, and returns the job.
    * @template {never} [Erased=never]
    * @template {string} [Hidden=any]
@@ -235,6 +263,7 @@ export class Client {
   /** @param {any[]} args */
   async reschedule(...args) {
     const [target, options] = args;
+    if (Array.isArray(target)) return this.#changeListed("reschedule", target, options);
     if (!isFilter(target)) {
       if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
       return this.#change("reschedule", target, options, rescheduleQuery(options));
@@ -244,7 +273,7 @@ export class Client {
   }
 
   /**
-   * Applies an action to a job or to the jobs that match a filter.
+   * Applies an action to a job, to a list of jobs, or to the jobs that match a filter.
    * @param {ActionName} action
    * @param {any} target
    * @param {any} options The caller's second argument. A dryRun in the wrong place must not be ignored.
@@ -252,6 +281,7 @@ export class Client {
    * @returns {Promise<Job | Action>}
    */
   #change(action, target, options, start) {
+    if (Array.isArray(target)) return this.#changeListed(action, target, options);
     if (!isFilter(target)) {
       if (target?.dryRun || options?.dryRun) throw new TypeError("dryRun cannot be combined with a job; give a job or a filter");
       return this.#access().changeOne(action, target, start);
@@ -260,6 +290,22 @@ export class Client {
     const { dryRun, ...filter } = target;
     if (Object.keys(filter).length === 0) throw new TypeError('give a job, its ID, or a filter such as { kind: "mail" }');
     return this.#access().changeMatching(action, filterParams(filter), Boolean(dryRun), start);
+  }
+
+  /**
+   * @param {ActionName} action
+   * @param {(Job | string)[]} jobs
+   * @param {RescheduleOptions & {dryRun?: boolean}} [options]
+   * @returns {Promise<Action>}
+   */
+  async #changeListed(action, jobs, options = {}) {
+    if (typeof options !== "object" || options instanceof Date) throw new TypeError(`${action} takes a list's options in an object, such as { dryRun: true }`);
+    const { dryRun, ...time } = options;
+    if (action !== "reschedule") rejectUnknown(time);
+    const start = rescheduleQuery(time);
+
+    if (jobs.length === 0) return { matched: 0, changed: 0, skipped: 0, why: undefined, would_change: dryRun ? 0 : undefined };
+    return this.#access().changeMatching(action, listedIDs(jobs), Boolean(dryRun), start);
   }
 
   /** @returns {JobAccess} */
@@ -396,10 +442,11 @@ class NodeAccess {
   }
 
   /** @type {JobAccess["changeMatching"]} */
-  async changeMatching(action, params, dryRun, start) {
-    const body = JSON.stringify({ do: action, filter: params, dry_run: dryRun, ...start });
+  async changeMatching(action, selection, dryRun, start) {
+    const target = Array.isArray(selection) ? { ids: selection } : { filter: selection };
+    const body = JSON.stringify({ do: action, ...target, dry_run: dryRun, ...start });
     const headers = { "Content-Type": "application/json" };
-    let progress = await confirmFilter(params, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
+    let progress = await confirmFilter(target.filter ?? {}, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
     while (!progress.ended) {
       await sleep(ACTION_POLL);
       progress = await this.#transport.json("GET", `/v1/actions/${segment(progress.id)}`);

@@ -307,23 +307,40 @@ export class FakeClient extends Client {
   };
 
   /** @type {JobAccess["changeMatching"]} */
-  #changeMatching = async (action, params, dryRun, start) => {
+  #changeMatching = async (action, selection, dryRun, start) => {
     checkOptions(start);
-    if (action === "reschedule" && !DELAYED_STATES.includes(params.state)) {
+    const ids = Array.isArray(selection) ? new Set(selection) : undefined;
+    const params = Array.isArray(selection) ? {} : selection;
+    if (action === "reschedule" && !ids && !DELAYED_STATES.includes(params.state)) {
       throw invalid("reschedule needs the state retrying, snoozed or scheduled");
     }
+
     const states = { cancel: ["queued", "leased"], retry: ["failed"], reschedule: ["queued"] }[action];
-    const matches = this.#matchingJobs(params);
+    const matches = this.#matchingJobs(params).filter((job) => !ids || ids.has(job.id));
     const inStates = matches.filter((job) => states.includes(job.state));
-    const matched = params.state ? matches.length : inStates.length;
+    const matched = ids?.size ?? (params.state ? matches.length : inStates.length);
     const changeable = inStates.filter((job) => !this.#exceedsRetryDelay(this.#find(job), start));
     if (dryRun) return { matched, changed: 0, skipped: 0, why: undefined, would_change: changeable.length };
+
+    if (ids) changeable.push(...matches.filter((job) => this.#isRepeated(action, job)));
     this.#apply(action, changeable.map((job) => this.#find(job)), start);
+
     const skipped = matched - changeable.length;
-    const reason = action === "reschedule" ? `the job ${RETRY_DELAY_RULE}` : `cannot ${action} a job that is ${params.state}`;
+    const state = params.state ?? `unknown or not ${states.join(" or ")}`;
+    const reason = changeable.length < inStates.length ? `the job ${RETRY_DELAY_RULE}` : `cannot ${action} a job that is ${state}`;
     const why = skipped > 0 ? reason : undefined;
     return { matched, changed: changeable.length, skipped, why, would_change: undefined };
   };
+
+  /**
+   * Reports whether an action was already applied to a job. In a list, a node counts such a job as changed.
+   * @param {ActionName} action
+   * @param {Job} job
+   */
+  #isRepeated(action, job) {
+    if (action === "retry") return job.state !== "failed" && this.#find(job).wasRetried;
+    return action === "cancel" && job.state === "cancelled";
+  }
 
   /** @param {FilterParams} params */
   #matchingJobs = (params) => {

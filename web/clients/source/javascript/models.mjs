@@ -119,12 +119,12 @@
  */
 
 /**
- * The filter of cancel, retry and reschedule. Two type parameters of these methods, which no caller sets, let a
+ * The filter or list of cancel, retry and reschedule. Two type parameters of these methods, which no caller sets, let a
  * subclass or a stub implement only the overload for a job:
  *
  * - TypeScript replaces Erased with any when it compares overloads, so any method matches the overload for a filter.
  * - Hidden is any in a call, which selects both branches below. In a stub it selects the first, which no value has.
- *   A parameter without an annotation is then a job or an ID, provided that both overloads have equal type parameters.
+ *   A parameter without an annotation is then a job or an ID, provided that all overloads have equal type parameters.
  * @template Options
  * @template Hidden
  * @typedef {Hidden extends string ? string & {id: never} : Options & {id?: never}} FilterArgument
@@ -133,7 +133,7 @@
 /** @typedef {{delay?: Duration, runAt?: Date | string}} RescheduleOptions */
 
 /**
- * The result of cancel, retry or reschedule with a filter.
+ * The result of cancel, retry or reschedule with a list or a filter.
  * @typedef {object} Action
  * @property {number} matched
  * @property {number} changed

@@ -16,6 +16,7 @@ const MAX_DELAY = 366 * DAY;
 /** @type {Record<string, number[]>} */
 const DURATION_RANGES = { timeout: [0, 30 * DAY], delay: [0, MAX_DELAY], max_backoff: [0.001, DAY], catch_up: [0, MAX_DELAY] };
 const MAX_INTEGERS = { priority: 9, retries: 100 };
+const MAX_ACTION_JOBS = 10_000;
 const MAX_TEXT_BYTES = 255;
 const MAX_HEADERS_BYTES = 2 << 10; // of all names and values
 const MAX_ARGS_BYTES = 64 << 10;
@@ -125,11 +126,22 @@ function checkHeaders(headers, overrides) {
 }
 
 /**
- * Reports whether the target of an action is a filter, and not a job or its ID.
+ * Reports whether the target of an action is a filter, and not a job, its ID or a list.
  * @param {unknown} target
  */
 export function isFilter(target) {
-  return typeof target === "object" && target !== null && !("id" in target);
+  return typeof target === "object" && target !== null && !("id" in target) && !Array.isArray(target);
+}
+
+/**
+ * Returns the distinct IDs of an action's list.
+ * @param {(Job | string)[]} jobs
+ */
+export function listedIDs(jobs) {
+  const ids = Array.from(jobs, (job) => (typeof job === "string" ? job : job?.id));
+  if (ids.some((id) => typeof id !== "string")) throw new TypeError("each element of the list must be a job, or its ID as a string");
+  if (ids.length > MAX_ACTION_JOBS) throw invalid(`a list can have at most ${MAX_ACTION_JOBS} jobs, not ${ids.length}; use a filter`);
+  return [...new Set(ids)];
 }
 
 /**

@@ -14,7 +14,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, tzinfo
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, Union, cast, overload
 
 from .batching import _MAX_GATHERED_INPUT, _SubmitCall, _Submitter
 from .bulk import _BulkSubmit
@@ -40,6 +40,7 @@ from .options import (
     _check_text,
     _filter_params,
     _HeaderSource,
+    _listed_ids,
     _new_submission,
     _reject_filter,
 )
@@ -76,6 +77,9 @@ _SLOW_WAIT = 30.0  # wait() warns if no worker has taken a due job by then
 _DELAYED_STATES = ("retrying", "snoozed", "scheduled")
 _WAITING_STATES = (*_DELAYED_STATES, "held")  # of queued jobs; only filters have them
 _UNKNOWN_FILTER = r"no such field|state: \S+ is not one of"  # how an earlier release refuses a new filter
+
+# Not a Sequence, which a single ID is too.
+_JobList = Union[list[str], list[Job], list[Union[Job, str]], tuple[Union[Job, str], ...], set[str], frozenset[str]]
 
 
 class Client:
@@ -232,29 +236,40 @@ class Client:
     @overload
     def cancel(self, job: Job | str) -> Job: ...
     @overload
+    def cancel(self, job: _JobList, *, dry_run: bool = False) -> Action: ...
+    @overload
     def cancel(self, *, dry_run: bool = False, **where: Unpack[Filter]) -> Action: ...
-    def cancel(self, job: Job | str | None = None, *, dry_run: bool = False, **where: Unpack[Filter]) -> Job | Action:
-        """Cancel a job and return it, or cancel the jobs that match a filter. A job that has ended does not change."""
-        if job is None:
-            return self._change_matching("cancel", _action_filter(where), dry_run, {})
-        _reject_filter(where, dry_run)
-        return self._cancel_one(job)
+    def cancel(
+        self, job: Job | str | _JobList | None = None, *, dry_run: bool = False, **where: Unpack[Filter]
+    ) -> Job | Action:
+        """Cancel a job and return it, or cancel the jobs of a list or a filter. An ended job does not change."""
+        return self._apply_action("cancel", job, where, dry_run, {})
 
     @overload
     def retry(self, job: Job | str) -> Job: ...
     @overload
+    def retry(self, job: _JobList, *, dry_run: bool = False) -> Action: ...
+    @overload
     def retry(self, *, dry_run: bool = False, **where: Unpack[Filter]) -> Action: ...
-    def retry(self, job: Job | str | None = None, *, dry_run: bool = False, **where: Unpack[Filter]) -> Job | Action:
-        """Queue a failed job again and return it, or retry the failed jobs that match a filter."""
-        if job is None:
-            return self._change_matching("retry", _action_filter(where), dry_run, {})
-        _reject_filter(where, dry_run)
-        return self._retry_one(job)
+    def retry(
+        self, job: Job | str | _JobList | None = None, *, dry_run: bool = False, **where: Unpack[Filter]
+    ) -> Job | Action:
+        """Queue a failed job again and return it, or retry the failed jobs of a list or a filter."""
+        return self._apply_action("retry", job, where, dry_run, {})
 
     @overload
     def reschedule(
         self, job: Job | str, *, delay: Duration | None = None, run_at: datetime | str | None = None
     ) -> Job: ...
+    @overload
+    def reschedule(
+        self,
+        job: _JobList,
+        *,
+        delay: Duration | None = None,
+        run_at: datetime | str | None = None,
+        dry_run: bool = False,
+    ) -> Action: ...
     @overload
     def reschedule(
         self,
@@ -266,7 +281,7 @@ class Client:
     ) -> Action: ...
     def reschedule(
         self,
-        job: Job | str | None = None,
+        job: Job | str | _JobList | None = None,
         *,
         delay: Duration | None = None,
         run_at: datetime | str | None = None,
@@ -275,14 +290,11 @@ class Client:
     ) -> Job | Action:
         """Move the start of a scheduled, snoozed or retrying job, by default to now, and return the job.
 
-        A filter in place of the job must have one of these three states.
+        A list or a filter may replace the job. A filter must have one of these three states.
         """
         start = _given({"delay": _duration(delay), "run_at": _timestamp(run_at)})
         _reject_empty_time(start)
-        if job is None:
-            return self._change_matching("reschedule", _action_filter(where), dry_run, start)
-        _reject_filter(where, dry_run)
-        return self._reschedule_one(job, start)
+        return self._apply_action("reschedule", job, where, dry_run, start)
 
     def set_schedule(
         self,
@@ -449,6 +461,24 @@ class Client:
             self._header_source.record(call.request.has_stored_headers)
         return job
 
+    def _apply_action(
+        self, do: str, target: Job | str | _JobList | None, where: Filter, dry_run: bool, start: dict[str, str]
+    ) -> Job | Action:
+        """Apply an action to the jobs that match a filter, to a list of jobs, or to one job."""
+        if target is None:
+            return self._change_matching(do, _action_filter(where), dry_run, start)
+
+        if isinstance(target, (list, tuple, set, frozenset)):
+            _reject_filter(where, dry_run=False)
+            if not target:
+                return Action(matched=0, changed=0, skipped=0, why="", would_change=0 if dry_run else None)
+            return self._change_matching(do, _listed_ids(target), dry_run, start)
+
+        _reject_filter(where, dry_run)
+        if do == "reschedule":
+            return self._reschedule_one(target, start)
+        return self._cancel_one(target) if do == "cancel" else self._retry_one(target)
+
     def _cancel_one(self, job: Job | str) -> Job:
         return cast(Job, self._json("DELETE", _job_path(job)))
 
@@ -467,11 +497,14 @@ class Client:
                 return
             query["after"] = page["cursor"]
 
-    def _change_matching(self, do: str, params: dict[str, Any], dry_run: bool, start: dict[str, str]) -> Action:
-        """Start an action on the jobs that match a filter, and wait for its end."""
-        body = _to_json({"do": do, "filter": params, "dry_run": bool(dry_run), **start}).encode()
+    def _change_matching(
+        self, do: str, selection: dict[str, Any] | list[str], dry_run: bool, start: dict[str, str]
+    ) -> Action:
+        """Start an action on the jobs that a filter or a list of IDs selects, and wait for its end."""
+        target: dict[str, Any] = {"ids": selection} if isinstance(selection, list) else {"filter": selection}
+        body = _to_json({"do": do, **target, "dry_run": bool(dry_run), **start}).encode()
         request = _Request("POST", "/v1/jobs/actions", {}, body, {"Content-Type": "application/json"})
-        action = self._send_filtered(request, params)
+        action = self._send_filtered(request, target.get("filter", {}))
         while not action["ended"]:
             time.sleep(_ACTION_POLL)
             action = self._json("GET", "/v1/actions/" + _segment(action["id"]))

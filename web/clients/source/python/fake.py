@@ -299,17 +299,28 @@ class FakeClient(Client):
             return "scheduled"
         return "held" if self._is_held(entry) else None
 
-    def _change_matching(self, do: str, params: dict[str, Any], dry_run: bool, start: dict[str, str]) -> Action:
+    def _change_matching(
+        self, do: str, selection: dict[str, Any] | list[str], dry_run: bool, start: dict[str, str]
+    ) -> Action:
         _check_options(start)
-        if do == "reschedule" and params.get("state") not in _DELAYED_STATES:
-            raise _invalid("reschedule needs the state retrying, snoozed or scheduled")
         states = {"cancel": ("queued", "leased"), "retry": ("failed",), "reschedule": ("queued",)}[do]
-        matches = list(self._matching_jobs(params))
-        changeable = [job for job in matches if job["state"] in states]
-        matched = len(matches if "state" in params else changeable)
-        changeable = [job for job in changeable if not self._exceeds_retry_delay(self._find(job), start)]
+        if isinstance(selection, list):
+            ids = set(selection)
+            matches = [job for job in self._matching_jobs({}) if job["id"] in ids]
+            matched = len(ids)
+        elif do == "reschedule" and selection.get("state") not in _DELAYED_STATES:
+            raise _invalid("reschedule needs the state retrying, snoozed or scheduled")
+        else:
+            matches = [job for job in self._matching_jobs(selection) if "state" in selection or job["state"] in states]
+            matched = len(matches)
+
+        in_states = [job for job in matches if job["state"] in states]
+        changeable = [job for job in in_states if not self._exceeds_retry_delay(self._find(job), start)]
         if dry_run:
             return Action(matched=matched, changed=0, skipped=0, why="", would_change=len(changeable))
+
+        if isinstance(selection, list):
+            changeable += [job for job in matches if self._is_repeated(do, job)]
         if do == "cancel":
             self._cancel_all(changeable)
         elif do == "retry":
@@ -318,13 +329,21 @@ class FakeClient(Client):
         else:
             for job in changeable:
                 self._reschedule_one(job, start)
+
         skipped = matched - len(changeable)
         why = ""
-        if skipped and do == "reschedule":
+        if len(changeable) < len(in_states):
             why = f"the job {_RETRY_DELAY_RULE}"
         elif skipped:
-            why = f"cannot {do} a job that is {params['state']}"
+            state = f"unknown or not {' or '.join(states)}" if isinstance(selection, list) else selection["state"]
+            why = f"cannot {do} a job that is {state}"
         return Action(matched=matched, changed=len(changeable), skipped=skipped, why=why, would_change=None)
+
+    def _is_repeated(self, do: str, job: Job) -> bool:
+        """Report whether an action was already applied to a job. In a list, a node counts such a job as changed."""
+        if do == "retry":
+            return job["state"] != "failed" and self._find(job).was_retried
+        return do == "cancel" and job["state"] == "cancelled"
 
     def _join_group(self, entry: _FakeJob) -> None:
         job = entry.job

@@ -137,7 +137,7 @@ class Filter(TypedDict, total=False):
 
 
 class Action(TypedDict):
-    """The result of cancel, retry or reschedule with a filter."""
+    """The result of cancel, retry or reschedule with a list or a filter."""
 
     matched: int
     changed: int

@@ -6,7 +6,7 @@ import base64
 import contextlib
 import re
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, cast
 
@@ -25,6 +25,7 @@ _DURATION_RANGES = {
 }
 _MAX_PRIORITY = 9
 _MAX_INTEGERS = {"priority": _MAX_PRIORITY, "retries": 100}
+_MAX_ACTION_JOBS = 10_000
 _MAX_TEXT_BYTES = 255
 _MAX_ARGS_BYTES = 64 << 10
 _MAX_HEADERS_BYTES = 2 << 10  # of all names and values
@@ -303,8 +304,18 @@ def _action_filter(where: Mapping[str, Any]) -> dict[str, Any]:
     return _filter_params(where)
 
 
+def _listed_ids(jobs: Iterable[object]) -> list[str]:
+    """Return the distinct IDs of an action's list, which has jobs or IDs."""
+    ids: list[Any] = [job.get("id") if isinstance(job, Mapping) else job for job in jobs]
+    if not all(isinstance(job_id, str) for job_id in ids):
+        raise TypeError("each element of the list must be a job, or its ID as a string")
+    if len(ids) > _MAX_ACTION_JOBS:
+        raise _invalid(f"a list can have at most {_MAX_ACTION_JOBS} jobs, not {len(ids)}; use a filter")
+    return list(dict.fromkeys(ids))
+
+
 def _reject_filter(where: Mapping[str, Any], dry_run: bool) -> None:
-    """Raise an error if a call for one job also has the options of a filter."""
+    """Raise an error if a call for given jobs also has the options of a filter."""
     if where or dry_run:
         raise TypeError(f"{next(iter(where), 'dry_run')} cannot be combined with a job; give a job or a filter")
 

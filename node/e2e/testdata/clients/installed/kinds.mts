@@ -81,6 +81,14 @@ export async function filters(queue: Client): Promise<[Job[], Action[]]> {
   return [jobs, [await queue.cancel({ group: "acct-7", dryRun: true }), await queue.reschedule({ state: "snoozed", delay: "1m" })]];
 }
 
+export async function lists(queue: Client, ids: readonly string[], jobs: Job[]): Promise<Action[]> {
+  // @ts-expect-error a list gives no job
+  jobs.push(await queue.cancel(ids));
+  // @ts-expect-error only reschedule takes a time
+  await queue.retry(ids, { delay: 5 });
+  return [await queue.cancel([]), await queue.retry(jobs, { dryRun: true }), await queue.reschedule(["id", ...jobs], { delay: 5 })];
+}
+
 // A subclass or a stub may know only the overload for a job.
 export class Audited extends Client {
   override async cancel(job: Job | string): Promise<Job> {
