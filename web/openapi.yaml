@@ -4141,7 +4141,7 @@ components:
       properties:
         jobs: {type: array, items: {$ref: '#/components/schemas/Job'}}
         cursor: {type: string, minLength: 1, description: Send it as `after`.}
-        more: {type: boolean, description: More pages follow.}
+        more: {type: boolean, description: 'More pages follow, even if this one is short or empty: a search for a rare kind stops after about two seconds.'}
         restarted: {type: boolean, description: The position of the cursor is unknown; some jobs may repeat or be gone.}
     KindActivity:
       type: object
@@ -4256,7 +4256,7 @@ components:
       properties:
         results: {type: array, items: {$ref: '#/components/schemas/Result'}}
         cursor: {type: string, minLength: 1, description: Send it as `after`.}
-        more: {type: boolean, description: More pages follow.}
+        more: {type: boolean, description: 'More pages follow, even if this one is short or empty: a search for a rare kind stops after about two seconds.'}
         restarted: {type: boolean, description: The position of the cursor is unknown; some results may repeat or be gone.}
     Problem:
       type: object

@@ -73,8 +73,18 @@ func (r *resultsReply) appendJSON(b []byte) []byte {
 
 // results serves GET /v1/results.
 func (s *resultServer) results(ctx context.Context, req resultsRequest) (resultsReply, error) {
-	page, err := pollFeed(ctx, s.gate, req, resultItemBytes, s.reader.Results, func(p jobs.Results) bool { return p.More })
-	return resultsReply{page}, err
+	page, err := pollFeed(ctx, s.gate, req, resultItemBytes, func(ctx context.Context, q jobs.ResultsQuery) (feedPage[jobs.Result], error) {
+		p, err := s.reader.Results(ctx, q)
+		return feedPage[jobs.Result]{p.Results, p.Cursor, p.More, p.Restarted}, err
+	})
+	return resultsReply{jobs.Results{Results: page.items, Cursor: page.cursor, More: page.more, Restarted: page.restarted}}, err
+}
+
+// feedPage is a jobs.Results or a jobs.EndedPage.
+type feedPage[Item any] struct {
+	items           []Item
+	cursor          string
+	more, restarted bool
 }
 
 // minLongPollPage is the minimum page size of a long poll.
@@ -84,26 +94,36 @@ const minLongPollPage = 4
 // responds at once.
 //
 // A long poll reserves no memory, so it reads only a few items. If more exist, pollFeed reserves the memory and
-// reads the page again at full size.
-func pollFeed[Page any](ctx context.Context, g *admission.Gate, req resultsRequest, itemBytes int64,
-	read func(context.Context, jobs.ResultsQuery) (Page, error), hasMore func(Page) bool,
-) (Page, error) {
-	q := jobs.ResultsQuery{Kind: req.kind, After: req.after, Limit: req.limit, Wait: req.wait}
-	if q.Wait > 0 && !g.Stopping() {
+// reads the rest of the page.
+func pollFeed[Item any](ctx context.Context, g *admission.Gate, req resultsRequest, itemBytes int64,
+	read func(context.Context, jobs.ResultsQuery) (feedPage[Item], error),
+) (feedPage[Item], error) {
+	q := jobs.ResultsQuery{Kind: req.kind, After: req.after, Limit: req.limit}
+	var first feedPage[Item]
+	if req.wait > 0 && !g.Stopping() {
 		short := q
 		short.Limit = min(q.Limit, int(max(admission.FreeBytes/itemBytes, minLongPollPage)))
-		page, err := admission.LongPoll(ctx, g, func(ctx context.Context) (Page, error) { return read(ctx, short) })
-		if err != nil && !g.Stopping() {
+		short.Wait = req.wait
+		page, err := admission.LongPoll(ctx, g, func(ctx context.Context) (feedPage[Item], error) { return read(ctx, short) })
+		isCutShort := page.more && len(page.items) == short.Limit && short.Limit < q.Limit
+		switch {
+		case err != nil && g.Stopping():
+		case err != nil || !isCutShort:
 			return page, err
-		}
-		if err == nil && (short.Limit == q.Limit || !hasMore(page)) {
-			return page, nil
+		default:
+			first = page
+			q.After = page.cursor
+			q.Limit -= len(page.items)
 		}
 	}
-	if err := reserve(ctx, q.Limit, itemBytes); err != nil {
-		var none Page
-		return none, err
+
+	if err := reserve(ctx, req.limit, itemBytes); err != nil {
+		return first, err
 	}
-	q.Wait = 0
-	return read(ctx, q)
+	page, err := read(ctx, q)
+	if len(first.items) > 0 {
+		page.items = append(first.items, page.items...)
+		page.restarted = first.restarted
+	}
+	return page, err
 }

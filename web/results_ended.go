@@ -18,9 +18,13 @@ func (q *endedRequest) read(p *params) error {
 
 // ended serves GET /v1/ended.
 func (s *resultServer) ended(ctx context.Context, req endedRequest) (api.EndedPage, error) {
-	page, err := pollFeed(ctx, s.gate, req.resultsRequest, jobItemBytes, s.reader.Ended, func(p jobs.EndedPage) bool { return p.More })
-	out := api.EndedPage{Jobs: make([]api.Job, len(page.Jobs)), Cursor: page.Cursor, More: page.More, Restarted: page.Restarted}
-	for i, v := range page.Jobs {
+	page, err := pollFeed(ctx, s.gate, req.resultsRequest, jobItemBytes, func(ctx context.Context, q jobs.ResultsQuery) (feedPage[jobs.View], error) {
+		p, err := s.reader.Ended(ctx, q)
+		return feedPage[jobs.View]{p.Jobs, p.Cursor, p.More, p.Restarted}, err
+	})
+
+	out := api.EndedPage{Jobs: make([]api.Job, len(page.items)), Cursor: page.cursor, More: page.more, Restarted: page.restarted}
+	for i, v := range page.items {
 		out.Jobs[i] = wire.JobOf(v)
 	}
 	return out, err

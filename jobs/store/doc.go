@@ -85,6 +85,7 @@
 //
 //	results.go                 lists the results of hash jobs
 //	results_ended.go           the feed of ended program jobs
+//	results_scan.go            searches both feeds, a window at a time
 //	results_pull.go            consumes results
 //	results_delivery.go        reserves results, and marks them as delivered
 //	results_reservations.go    the reservations in memory

@@ -35,7 +35,7 @@ func TestPlans(t *testing.T) {
 		"near":       {prefetchSQL, id},
 		"oldest":     {oldestOpenSQL, "SEARCH jobs USING COVERING INDEX jobs_open (home=? AND priority=?)"},
 
-		"results": {resultsSQL, "SEARCH jobs USING INDEX jobs_results (rseq>?)"},
+		"results": {resultsSQL, "SEARCH jobs USING INDEX jobs_results (rseq>? AND rseq<?)"},
 		"recent":  {recentSQL, "SEARCH jobs USING INDEX jobs_results (rseq>?)"},
 		// Within one microsecond by ID: rows come in the index's order and only
 		// those of one instant are sorted, so LIMIT ends the scan.
@@ -53,7 +53,7 @@ func TestPlans(t *testing.T) {
 		// Not one of them looks at a job of another owner.
 		"owned":           {listOwnedSQL, "SEARCH jobs USING INDEX jobs_owner (owner=? AND rank=? AND created_at>?)"},
 		"owned_completed": {listOwnedCompletedSQL, "SEARCH jobs USING INDEX jobs_owner_results (owner=? AND rseq>?)"},
-		"owned_results":   {ownedResultsSQL, "SEARCH jobs USING INDEX jobs_owner_results (owner=? AND rseq>?)"},
+		"owned_results":   {ownedResultsSQL, "SEARCH jobs USING INDEX jobs_owner_results (owner=? AND rseq>? AND rseq<?)"},
 		"owned_newest":    {ownedNewestSQL, "SEARCH jobs USING INDEX jobs_owner_pull (owner=? AND home=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
 		"owned_consume":   {ownedOldestSQL, "SEARCH jobs USING INDEX jobs_owner_pull (owner=? AND home=? AND done_at>?); CORRELATED SCALAR SUBQUERY 1; SEARCH d USING PRIMARY KEY (id=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
 
@@ -92,8 +92,10 @@ func TestPlans(t *testing.T) {
 		"has_due":          {hasDueSQL, "SCAN CONSTANT ROW; SCALAR SUBQUERY 1; SEARCH tasks USING COVERING INDEX tasks_due (phase=? AND due<?)"},
 		"timed_tasks":      {timedTasksSQL, "SEARCH t USING INDEX tasks_due (phase=? AND due>?)"},
 		"prefetch_tasks":   {prefetchTasksSQL, "SEARCH j USING INDEX sqlite_autoindex_jobs_1 (id=?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SEARCH a USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},
-		"ended_feed":       {endedFeedSQL, "SEARCH jobs USING INDEX jobs_results (rseq>?)"},
-		"owned_ended_feed": {ownedEndedFeedSQL, "SEARCH jobs USING INDEX jobs_owner_results (owner=? AND rseq>?)"},
+		"window_end":       {windowEndSQL, "SEARCH jobs USING COVERING INDEX jobs_results (rseq>?)"},
+		"owned_window_end": {ownedWindowEndSQL, "SEARCH jobs USING COVERING INDEX jobs_owner_results (owner=? AND rseq>?)"},
+		"ended_feed":       {endedFeedSQL, "SEARCH jobs USING INDEX jobs_results (rseq>? AND rseq<?)"},
+		"owned_ended_feed": {ownedEndedFeedSQL, "SEARCH jobs USING INDEX jobs_owner_results (owner=? AND rseq>? AND rseq<?)"},
 		"ahead_task":       {aheadOfTaskSQL, "CO-ROUTINE (subquery-2); SEARCH t USING INDEX tasks_ready (kind=? AND class=? AND priority>?); SCALAR SUBQUERY 1; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SCAN (subquery-2)"},
 		"ahead_owned":      {ownedAheadOfTaskSQL, "CO-ROUTINE (subquery-2); SEARCH t USING INDEX tasks_ready_owner (owner=? AND kind=? AND class=? AND priority>?); SCALAR SUBQUERY 1; SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SCAN (subquery-2)"},
 		"ahead_fair":       {fairAheadOfTaskSQL, aheadInLanePlan("tasks_ready (kind=?")},
@@ -110,7 +112,7 @@ func TestPlans(t *testing.T) {
 		"named":            {isReferencedSQL, "SEARCH names USING PRIMARY KEY (sum=?)"},
 		"unname":           {dropRefSQL, "SEARCH names USING PRIMARY KEY (sum=? AND owner=? AND n=? AND role=?)"},
 		"small":            {inlineBlobSQL, "SEARCH contents USING INDEX sqlite_autoindex_contents_1 (sum=?)"},
-		"results_kind":     {strings.Replace(resultsSQL, "home <> ''", "kind = ?3", 1), "SEARCH jobs USING INDEX jobs_results (rseq>?)"},
+		"results_kind":     {strings.Replace(resultsSQL, "home <> ''", "kind = ?3", 1), "SEARCH jobs USING INDEX jobs_results (rseq>? AND rseq<?)"},
 
 		"delete_member": {deleteMemberSQL, "SEARCH members USING PRIMARY KEY (owner=? AND key=? AND state=? AND place=?)"},
 		"last_place":    {lastPlaceSQL, "SCAN CONSTANT ROW; SCALAR SUBQUERY 1; SEARCH members USING PRIMARY KEY (owner=? AND key=? AND state=?); SCALAR SUBQUERY 2; SEARCH members USING PRIMARY KEY (owner=? AND key=? AND state=?); SCALAR SUBQUERY 3; SEARCH members USING PRIMARY KEY (owner=? AND key=? AND state=?)"},

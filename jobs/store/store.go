@@ -52,7 +52,7 @@ func newStore(dir string, lock *os.File, opt Options) *Store {
 	s.Browser.slots[jobs.CostSort].all = make(chan struct{}, sortSlots)
 	s.Browser.slots[jobs.CostScan].all = make(chan struct{}, scanSlots)
 	s.Browser.slots[jobs.CostLookup].all = make(chan struct{}, lookupSlots)
-	s.ResultQueue = &ResultQueue{core: c}
+	s.ResultQueue = &ResultQueue{core: c, browser: s.Browser}
 	s.JobTable = &JobTable{core: c, browser: s.Browser}
 	s.Registry = &Registry{core: c, blobs: s.Blobs}
 	s.TaskTable = &TaskTable{core: c, browser: s.Browser, registry: s.Registry}
@@ -119,7 +119,8 @@ type JobTable struct {
 // ResultQueue delivers the results of completed jobs to clients.
 type ResultQueue struct {
 	*core
-	holds Holds
+	browser *Browser
+	holds   Holds
 }
 
 // TaskTable submits, reads and counts program jobs.

@@ -160,7 +160,8 @@ func (q *Queue) Results(ctx context.Context, query jobs.ResultsQuery) (page jobs
 	err = q.pollResults(ctx, query, func() (bool, error) {
 		query.PeerBoot = q.peerBoot()
 		page, err = q.store.ResultQueue.Results(ctx, query)
-		return len(page.Results) > 0, err
+		query.After = page.Cursor // as in Ended
+		return len(page.Results) > 0 || page.More || page.Restarted, err
 	})
 	return page, err
 }
@@ -175,7 +176,7 @@ func (q *Queue) Ended(ctx context.Context, query jobs.ResultsQuery) (jobs.EndedP
 		rows, page, err = q.store.ResultQueue.EndedAfter(ctx, query)
 		// Advance the cursor, so that the next read skips the jobs of other kinds.
 		query.After = page.Cursor
-		return len(rows) > 0 || page.Restarted, err
+		return len(rows) > 0 || page.More || page.Restarted, err
 	})
 	if err != nil {
 		return jobs.EndedPage{}, err

@@ -56,7 +56,9 @@ func (c *Client) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results
 	hasNews := func(l jobs.Results) bool { return len(l.Results) > 0 || l.More || l.Restarted }
 	return longPoll(q.Wait, hasNews, func(wait time.Duration) (jobs.Results, error) {
 		q.Wait = wait
-		return c.fetchResults(ctx, q)
+		page, err := c.fetchResults(ctx, q)
+		q.After = page.Cursor
+		return page, err
 	})
 }
 
