@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/node/queue"
 	"workmanager/web/api"
 )
 
@@ -220,11 +221,15 @@ func (b *Browser) apply(ctx context.Context, a *action, ids []jobs.ID, q jobs.Li
 }
 
 func (b *Browser) applyByID(ctx context.Context, a *action, ids []jobs.ID) (err error) {
+	// The oldest job comes first, so that no later job of its group starts before it.
+	compare := func(x, y jobs.View) int { return x.CreatedAt.Compare(y.CreatedAt) }
 	if a.endsJobs() {
-		if ids, err = b.sortForCancel(ctx, ids); err != nil {
-			return err
-		}
+		compare = queue.CompareForCancel
 	}
+	if ids, err = b.sortJobs(ctx, ids, compare); err != nil {
+		return err
+	}
+
 	for page := range slices.Chunk(ids, actionPageSize) {
 		if err := b.applyPage(ctx, a, page); err != nil {
 			return err

@@ -6,13 +6,12 @@ import (
 	"slices"
 
 	"workmanager/jobs"
-	"workmanager/node/queue"
 )
 
 // This file puts the jobs of a cancel or purge in the order of queue.CompareForCancel.
 
-// sortForCancel returns ids in the order in which to cancel them. Jobs that this node lacks come last.
-func (b *Browser) sortForCancel(ctx context.Context, ids []jobs.ID) ([]jobs.ID, error) {
+// sortJobs returns ids in the order of their jobs. A job that this node lacks counts as the oldest.
+func (b *Browser) sortJobs(ctx context.Context, ids []jobs.ID, compare func(a, b jobs.View) int) ([]jobs.ID, error) {
 	views := make([]jobs.View, len(ids))
 	for i, id := range ids {
 		row, _, err := b.Commit.Store.Replica.RowOrParked(ctx, id)
@@ -27,7 +26,7 @@ func (b *Browser) sortForCancel(ctx context.Context, ids []jobs.ID) ([]jobs.ID, 
 	if err := b.Commit.AttachTasks(ctx, views); err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(views, queue.CompareForCancel)
+	slices.SortStableFunc(views, compare)
 	sorted := make([]jobs.ID, len(views))
 	for i := range views {
 		sorted[i] = views[i].ID

@@ -14,7 +14,6 @@ import (
 )
 
 func TestStatus_withBothAddressesCoversThePair(t *testing.T) {
-	t.Parallel()
 	serve := func(h http.HandlerFunc) string {
 		s := httptest.NewServer(h)
 		t.Cleanup(s.Close)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -67,12 +68,34 @@ type retrier struct {
 func (r *retrier) run(ctx context.Context, ids []jobs.ID) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	forEach(ctx, len(ids), retryConcurrency, func(i int) {
-		v, err := r.retry(ctx, ids[i])
+	found := make([]jobs.View, len(ids))
+	retry := func(i int) {
+		v, err := r.retry(ctx, ids[i], found[i])
 		if err = r.record(i, v, err); err != nil {
 			cancel(err)
 		}
+	}
+
+	forEach(ctx, len(ids), retryConcurrency, func(i int) {
+		var err error
+		found[i], err = r.cl.Job(ctx, ids[i], 0)
+		if errors.Is(err, client.ErrUnreachable) { // other errors are left for the retry to report
+			cancel(err)
+		} else if groupOf(found[i]) == "" {
+			retry(i)
+		}
 	})
+
+	// A retried job may start at once, so the older jobs of its group must be queued before it.
+	groups := indexesByGroup(found)
+	forEach(ctx, len(groups), retryConcurrency, func(g int) {
+		for _, i := range groups[g] {
+			if ctx.Err() == nil {
+				retry(i)
+			}
+		}
+	})
+
 	err := context.Cause(ctx)
 	if err != nil && r.done > 0 {
 		return fmt.Errorf("%w; %s queued again before the error; run the command again for the rest", err, jobs.Plural(r.done, "job"))
@@ -80,13 +103,30 @@ func (r *retrier) run(ctx context.Context, ids []jobs.ID) error {
 	return err
 }
 
+func groupOf(v jobs.View) string {
+	if v.Task == nil {
+		return ""
+	}
+	return v.Task.Group.Key
+}
+
+// indexesByGroup returns the indexes of each group's jobs, oldest first.
+func indexesByGroup(views []jobs.View) [][]int {
+	groups := map[string][]int{}
+	for i, v := range views {
+		if key := groupOf(v); key != "" {
+			groups[key] = append(groups[key], i)
+		}
+	}
+	for _, indexes := range groups {
+		slices.SortStableFunc(indexes, func(i, j int) int { return views[i].CreatedAt.Compare(views[j].CreatedAt) })
+	}
+	return slices.Collect(maps.Values(groups))
+}
+
 // retry reopens a job, unless the job's files are only on the machine of a "workmanager run". No worker
 // could take such a job. The node cannot reject the retry, because the run retries its own jobs with the same request.
-func (r *retrier) retry(ctx context.Context, id jobs.ID) (jobs.View, error) {
-	v, err := r.cl.Job(ctx, id, 0)
-	if errors.Is(err, client.ErrUnreachable) { // other errors are left for the call of Retry below to report
-		return v, err
-	}
+func (r *retrier) retry(ctx context.Context, id jobs.ID, v jobs.View) (jobs.View, error) {
 	if v.Rank == jobs.Failed && v.Task != nil && v.Task.IsLocalOnly() {
 		return v, jobs.ErrLocalOnly(id)
 	}

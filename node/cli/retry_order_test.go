@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"workmanager/jobs/jobstest"
+	"workmanager/web/api"
+)
+
+// Guarantee: groups.
+func TestJobRetry_groupRunsInOrderWhateverTheOrderOfItsIDs(t *testing.T) {
+	n := startLiveNode(t)
+	ids := make([]string, 80) // more than an action changes in one commit
+	for i := range ids {
+		var job api.Job
+		n.send(t, "POST", "/v1/kinds/k/jobs?group=g&retries=0", "", &job)
+		ids[i] = job.ID
+	}
+	failAll := func() (order []string) {
+		for range ids {
+			header, _ := n.send(t, "POST", "/v1/work/k?wait=25s&lease=1h", "", nil)
+			n.send(t, "DELETE", "/v1/leases/"+header.Get(api.HeaderLease)+"?reason=broken&final=true", "", nil)
+			order = append(order, header.Get(api.HeaderJob))
+		}
+		return order
+	}
+	failAll()
+	newestFirst := slices.Clone(ids)
+	slices.Reverse(newestFirst)
+
+	for name, retry := range map[string]func(){
+		"command": func() {
+			n.expect(t, strings.Join(newestFirst, "\n"), slices.Concat([]string{"job", "retry", "-o", "id"}, newestFirst)...)
+		},
+		"action": func() {
+			n.send(t, "POST", "/v1/jobs/actions", fmt.Sprintf(`{"do":"retry","ids":%s}`, jobstest.Must(json.Marshal(newestFirst))), nil)
+		},
+	} {
+		order := make(chan []string, 1)
+		go func() {
+			defer close(order)
+			order <- failAll()
+		}()
+		retry()
+		if got := <-order; !slices.Equal(got, ids) {
+			t.Errorf("%s: the jobs ran as %v, want %v", name, got, ids)
+		}
+	}
+}
