@@ -140,6 +140,7 @@ func compareOnPair(t *testing.T, python string) {
 	onRedis := newDifferentialSite(t, python, startRedis(t), "CELERY_RESULT_BACKEND="+startRedis(t)).start("", script)
 	site := newDifferentialSite(t, python, celeryBroker, "CELERY_RESULT_BACKEND="+startRedis(t),
 		"WORKMANAGER_NODE=https://"+p.addr["a"]+",https://"+p.addr["b"],
+		"SITE_OPERATOR_TOKEN="+p.made.Tokens["operator"],
 		"WORKMANAGER_TOKEN="+p.made.Tokens["client"], "WORKMANAGER_CA="+filepath.Join(p.keys, "ca.crt"))
 	onPair := site.start("", script+" --faults")
 
@@ -175,6 +176,10 @@ func newDifferentialSite(t *testing.T, python, broker string, env ...string) cel
 	// An eta without a zone is UTC, whatever the machine's zone.
 	site := newCelerySite(t, append(env, "CELERY_BROKER_URL="+broker, "TZ=EST5")...)
 	site.python = python
+
+	released := t.TempDir()
+	harness.OutputIn(t, "../..", `git archive "$1" | tar -x -C "$2"`, needCommit(t, lastRelease)+":web/clients", released)
+	site.env = append(site.env, "SITE_RELEASED_CLIENTS="+released)
 	return site
 }
 

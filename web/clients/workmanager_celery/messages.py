@@ -63,6 +63,28 @@ def is_job_of(job: workmanager.Job, task_id: str, read_input: Callable[[str], by
         return False
 
 
+def is_cancellable(job_input: bytes, is_state_stored: bool) -> bool:
+    """Report whether a revoked task's input shows that no worker has to store its state or end its chord."""
+    try:
+        message = json.loads(job_input)
+        headers, body = message["headers"], message["body"]
+        if not (is_state_stored or headers.get("ignore_result")):
+            return False
+        if message["content-type"] != "application/json" or headers.get("compression"):  # a pickle could run code
+            return False
+
+        if message["properties"]["body_encoding"] == "base64":
+            body = base64.b64decode(body)
+        _args, _kwargs, canvas = json.loads(body)
+        return not (canvas["chord"] or any(map(_has_chord, canvas["chain"] or ())))
+    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):  # the input is not a message
+        return False
+
+
+def _has_chord(signature: dict[str, Any]) -> bool:
+    return signature.get("subtask_type") == "chord" or bool(signature["options"].get("chord"))
+
+
 def encode(message: dict[str, Any], queue: str, max_priority: int | None) -> workmanager.Submission:
     """Return the job for a task's message, as kombu has prepared it. max_priority is the queue's."""
     headers, properties, body = message["headers"], message["properties"], message["body"]

@@ -5,6 +5,8 @@ usage: differential.py [--all-pools [--long-calls]] [--faults], with CELERY_BROK
 With --long-calls, a task blocks its interpreter for longer than a lease. With --faults, the script prints lines such as
 "fault: kill-a" on stderr, and waits until the caller has done that to the node and created the file kill-a.
 
+--all-pools needs the last release's web/clients in SITE_RELEASED_CLIENTS, and on workmanager SITE_OPERATOR_TOKEN.
+
 It fails if a task, or on workmanager its job, does not reach the expected state. A Go test compares two runs.
 """
 
@@ -27,14 +29,17 @@ from datetime import datetime, timedelta, timezone
 from fractions import Fraction
 from typing import Any, NamedTuple
 
+import celery
 import differential_groups
 import differential_nested
+import workmanager
 from celery import Signature, Task, chain, chord, group, signals
 from celery.exceptions import Ignore, Reject
 from celery.worker.control import control_command
 from celery.worker.request import Request
 from kombu import Exchange, Queue
 from support import DIRECTORY, Worker, jobs_of, make_app, record, records, wait_for, worker
+from workmanager_celery import private
 
 IS_WORKMANAGER = os.environ["CELERY_BROKER_URL"] == "workmanager.celery://"
 SLOTS = 2
@@ -667,10 +672,49 @@ def check_group_revocation() -> None:
     observations["rest of a revoked group"] = sorted({task.state for task in result.results[:-ran]})
 
 
+def check_chain_revocation() -> None:
+    """Revoke a running chain. Its second step is sent and discarded, and its third is never sent."""
+    steps = [case("running-chain-1", hold.si(), SUCCEEDS), case("running-chain-2", add.si(1, 2), IS_REVOKED), add.s(3)]
+    result = chain(step.set(queue="lone") for step in steps).delay()
+    wait_for(lambda: events("running-chain-1", "run"), TIMEOUT)
+    revoke(result.as_list())
+    if celery.VERSION >= (5, 6):  # on Redis, earlier versions leave them pending
+        observations["unsent steps of a revoked chain"] = [result.parent.state, result.state]
+    release(["running-chain-1"])
+
+
+def send_with_last_release(signature: Signature) -> None:
+    code = "import json, sys, support; support.make_app('released').signature(json.loads(sys.argv[1])).delay()"
+    # The working directory comes first in sys.path.
+    subprocess.check_call([sys.executable, "-c", code, json.dumps(signature)], cwd=os.environ["SITE_RELEASED_CLIENTS"])
+
+
+def check_revocation_under_rate() -> None:
+    """Revoke tasks in a queue whose rate suffices only for two members of chords and for the next task."""
+    if IS_WORKMANAGER:
+        with workmanager.Client(token=os.environ["SITE_OPERATOR_TOKEN"]) as operator:
+            private.request(operator, "PUT", "/v1/kinds/celery.rated/limit", body={"rate": "3/1h"})
+
+    plain = [add.apply_async((1, 2), queue="rated", countdown=delay) for delay in (None, None, 3600, 3600)]
+    members = {"rated-chord": Signature.delay, "rated-released-chord": send_with_last_release}
+    for name, send in members.items():
+        member = case(name, add.si(1, 2), IS_REVOKED, queue="rated", countdown=3600)
+        other = case(f"{name}-other", add.si(1, 2), SUCCEEDS, queue="lone")
+        send(chord([other, member], case(f"{name}-body", total.s(), IS_SKIPPED, queue="lone")))
+    revoke([*(result.id for result in plain), *members])
+
+    case("rated-next", add.s(1, 2), SUCCEEDS, queue="rated").delay()
+    ask("prefork", "add_consumer", queue="rated")
+    await_expectations()
+    observations["revoked under a rate"] = [[result.state, len(events(result.id, "run"))] for result in plain]
+
+
 def run_pool_of_one() -> None:
     with start_worker("prefork", "lone", "--concurrency=1"):
         check_order()
         check_group_revocation()
+        check_chain_revocation()
+        check_revocation_under_rate()
 
 
 def run_pool(pool: str) -> None:

@@ -72,6 +72,17 @@ def send_unread(count: int, **options: Any) -> tuple[str, list[str]]:
     return messages.kind_of(queue), [task.id for task in result.results]
 
 
+def rated_queue() -> str:
+    """Return a new queue that has a rate and no worker. Its kind has a "+", which goes into a URL."""
+    queue = f"rated/{uuid()}"
+    private.request(client, "PUT", f"/v1/kinds/{messages.kind_of(queue)}/limit", body={"rate": "1/1h"})
+    return queue
+
+
+def job_states(*task_ids: str) -> list[str]:
+    return [job.get("delayed", job["state"]) for task_id in task_ids for job in support.jobs_of(task_id)]
+
+
 @contextlib.contextmanager
 def full_queue(room: int) -> Iterator[None]:
     """Fill the queue up to the node's --max-open-jobs, except for some room."""
@@ -120,7 +131,7 @@ class ControlTest(unittest.TestCase):
         delayed = nothing.apply_async(countdown=3600)
         future_id = uuid()
         app.control.revoke([delayed.id, future_id])
-        self.assertEqual(app.AsyncResult(future_id).state, "PENDING")
+        self.assertEqual(app.AsyncResult(future_id).state, "REVOKED")
         self.assert_discarded(delayed)
         self.assert_discarded(nothing.apply_async(task_id=future_id))
 
@@ -206,6 +217,58 @@ class ControlTest(unittest.TestCase):
         result = chord([member, nothing.si()])(nothing.s())
         app.control.revoke(member.id)
         support.wait_for(result.failed)
+
+    def test_rate_cancels_only_jobs_that_show_no_chord(self) -> None:
+        queue = rated_queue()
+        cases: dict[str, tuple[dict[str, Any], str]] = {
+            "scheduled": ({}, "cancelled"),
+            "due": ({"countdown": None}, "cancelled"),
+            "chain": ({"chain": [nothing.si()]}, "cancelled"),
+            "member": ({"chord": nothing.s()}, "queued"),
+            "before-member": ({"chain": [nothing.si().set(chord=nothing.s())]}, "queued"),
+            "before-chord": ({"chain": [chord([nothing.si()], nothing.s())]}, "queued"),
+            "pickle": ({"serializer": "pickle"}, "queued"),
+            "compressed": ({"compression": "gzip"}, "queued"),
+            "no-rate": ({"queue": "unread"}, "queued"),
+        }
+        for task_id, (options, _) in cases.items():
+            nothing.apply_async(**{"task_id": task_id, "queue": queue, "countdown": 3600, **options})
+        client.submit(messages.kind_of(queue), "[]", name="malformed task", delay="1h")
+        revoke([*cases, "malformed"])
+        for task_id, (_, state) in cases.items():
+            self.assertEqual((job_states(task_id), app.AsyncResult(task_id).state), ([state], "REVOKED"), task_id)
+        self.assertEqual(job_states("malformed"), ["queued"])
+
+    def test_rate_leaves_a_job_to_a_worker_if_its_state_is_missing(self) -> None:
+        queue = rated_queue()
+        task_ids = [nothing.apply_async(queue=queue, ignore_result=ignores).id for ignores in (False, False, True)]
+        app.backend.mark_as_revoked(task_ids[1])
+        with mock.patch.object(app.backend, "mark_as_revoked", side_effect=OSError), self.assertLogs(control.log):
+            revoke(task_ids)
+        self.assertEqual(job_states(*task_ids), ["queued", "cancelled", "cancelled"])
+
+    def test_job_that_is_leased_before_it_is_cancelled_does_not_run(self) -> None:
+        result = nothing.apply_async(countdown=3600)
+
+        def lease_meanwhile(_kind: str) -> bool:
+            client.reschedule(support.jobs_of(result.id)[0])
+            support.wait_for(lambda: job_states(result.id) != ["queued"])
+            return True
+
+        with mock.patch.object(control, "_has_rate", lease_meanwhile):
+            revoke([result.id], destination=["absent"])
+        support.wait_for(lambda: events(result.id))
+        self.assert_discarded(result)
+
+    def test_revoke_keeps_the_state_of_a_failed_or_running_task(self) -> None:
+        failed, running = app.AsyncResult(uuid()), self.start_blocking_task()
+        app.backend.mark_as_failure(failed.id, ValueError())
+        queue = rated_queue()
+        for result in failed, running:
+            nothing.apply_async(task_id=result.id, queue=queue)
+        revoke([failed.id, running.id])
+        self.assertEqual((failed.state, running.state), ("FAILURE", "PENDING"))
+        self.assertEqual(job_states(failed.id, running.id), ["queued", "leased", "queued"])
 
     def test_revoke_matches_the_exact_id(self) -> None:
         others = [nothing.apply_async(task_id=task_id, countdown=3600) for task_id in ("EXACT", "exact 2", "exactly")]
