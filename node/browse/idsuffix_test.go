@@ -49,11 +49,13 @@ func TestJobsWithIDSuffix_listsOnlyTheCallersJobsNewestFirst(t *testing.T) {
 
 func TestListJobs_idSuffixStandsAloneAndLeavesSearchUnchanged(t *testing.T) {
 	m := newFilterModel(t, nil)
-	id := jobs.ID{1, 12: 0xab, 0xcd, 0xef, 1}
-	jobstest.Must(m.tasks.Dispatcher.Submit(m.alice, []jobs.Order{{ID: id, Owner: "alice", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
+	for first := range byte(2) {
+		id := jobs.ID{first, 12: 0xab, 0xcd, 0xef, 1}
+		jobstest.Must(m.tasks.Dispatcher.Submit(m.alice, []jobs.Order{{ID: id, Owner: "alice", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
+	}
 	const refused = -1
 	for query, want := range map[string]int{
-		"id_suffix=abcdef01": 1, "id_suffix=ABCDEF01": 1, "id_suffix=abcdef02": 0, "q=abcdef01": 0,
+		"id_suffix=abcdef01": 2, "id_suffix=ABCDEF01": 2, "id_suffix=abcdef02": 0, "q=abcdef01": 0,
 		"id_suffix=abcdef01&first=true": 1, "id_suffix=abcdef02&first=true": 0, "id_suffix=abcdef01&first=x": refused, "first=true": refused,
 		"id_suffix=": refused, "id_suffix=cdef01": refused, "id_suffix=abcdef0g": refused,
 		"id_suffix=abcdef01&kind=other": refused, "id_suffix=abcdef01&after=x": refused,

@@ -3,8 +3,12 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"workmanager/jobs/jobstest"
@@ -32,9 +36,22 @@ func TestJobRetry_groupRunsInOrderWhateverTheOrderOfItsIDs(t *testing.T) {
 	newestFirst := slices.Clone(ids)
 	slices.Reverse(newestFirst)
 
+	// A slow worker would hide the order of the command's requests.
+	var isOldestSent, isNewestEarly atomic.Bool
+	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(&url.URL{Scheme: "http", Host: string(n)})
+		switch r.In.URL.Path {
+		case "/v1/jobs/" + ids[0] + "/retry":
+			isOldestSent.Store(true)
+		case "/v1/jobs/" + newestFirst[0] + "/retry":
+			isNewestEarly.Store(!isOldestSent.Load())
+		}
+	}})
+	defer proxy.Close()
+
 	for name, retry := range map[string]func(){
 		"command": func() {
-			n.expect(t, strings.Join(newestFirst, "\n"), slices.Concat([]string{"job", "retry", "-o", "id"}, newestFirst)...)
+			liveNode(proxy.URL).expect(t, strings.Join(newestFirst, "\n"), slices.Concat([]string{"job", "retry", "-o", "id"}, newestFirst)...)
 		},
 		"action": func() {
 			n.send(t, "POST", "/v1/jobs/actions", fmt.Sprintf(`{"do":"retry","ids":%s}`, jobstest.Must(json.Marshal(newestFirst))), nil)
@@ -49,5 +66,8 @@ func TestJobRetry_groupRunsInOrderWhateverTheOrderOfItsIDs(t *testing.T) {
 		if got := <-order; !slices.Equal(got, ids) {
 			t.Errorf("%s: the jobs ran as %v, want %v", name, got, ids)
 		}
+	}
+	if isNewestEarly.Load() {
+		t.Error("the command retried the newest job before the oldest")
 	}
 }
