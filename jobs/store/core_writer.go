@@ -100,7 +100,7 @@ func newWriter(s *Store) *writer {
 		db: w.db, kinds: w.kinds,
 		opt: &s.opt, owned: &s.JobTable.owned, sizeTracker: &s.JobTable.sizeTracker, holds: &s.ResultQueue.holds, totals: &s.totals,
 	}
-	w.rows = &rowWriter{db: w.db, counts: w.counts, opt: &s.opt, heads: &s.heads}
+	w.rows = &rowWriter{db: w.db, counts: w.counts, opt: &s.opt, heads: &s.heads, cacheLimit: maxCached}
 	w.members = &memberWriter{db: w.db}
 	w.tasks = &taskWriter{
 		db: w.db, peer: w.peer, tallies: w.tallies, kinds: w.kinds, rows: w.rows, members: w.members,

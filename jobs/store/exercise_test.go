@@ -38,6 +38,9 @@ func (d *disk) Open(o jobstest.Options) jobstest.Store {
 	if err != nil {
 		d.t.Fatal(err)
 	}
+	if o.Node != "a" {
+		s.LimitCache()
+	}
 	return exercised{s, parts{s.JobTable, s.ResultQueue, s.Replica}}
 }
 

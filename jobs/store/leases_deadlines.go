@@ -16,7 +16,7 @@ import (
 
 const (
 	dueSQL     = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = ?1 AND t.due <= ?2 ORDER BY t.due LIMIT ?3`
-	dueRowsSQL = `SELECT n FROM tasks WHERE phase = ?1 AND due <= ?2 ORDER BY due LIMIT ?3`
+	dueRowsSQL = `SELECT n FROM tasks WHERE phase = ?1 AND due <= ?2 ORDER BY due LIMIT +?3`
 	// hasDueSQL hides its parameters from the planner with "+ 0". SQLite would otherwise compile it again at each call.
 	hasDueSQL = `SELECT EXISTS (SELECT 1 FROM tasks WHERE phase = ?1 + 0 AND due <= ?2 + 0)`
 	// timedTasksSQL selects the tasks whose deadline is in LeaseTime: those that are leased, or in a retry delay or snooze.

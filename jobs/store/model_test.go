@@ -21,6 +21,9 @@ func TestModel(t *testing.T) {
 			if err := d.open(); err != nil {
 				t.Fatalf("seed %d: Open() = %v", seed, err)
 			}
+			if seed%2 == 1 {
+				d.s.LimitCache()
+			}
 			d.check()
 			for i := range 60 {
 				if err := d.step(); err != nil {

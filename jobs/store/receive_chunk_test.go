@@ -33,6 +33,9 @@ func testChunks(t *testing.T, versions []jobs.Row) {
 	for seed := range uint64(5) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		grouped, single := newTaskStore(t), newTaskStore(t)
+		if seed%2 == 1 {
+			grouped.LimitCache()
+		}
 		pairWithB(t, grouped.Store)
 		pairWithB(t, single.Store)
 		for range 3 {
@@ -74,11 +77,14 @@ func programVersions(t *testing.T, n byte) (versions []jobs.Row) {
 	return versions
 }
 
-// hashVersions returns the rows of n hash jobs when queued and completed.
+// hashVersions returns the rows of n hash jobs when queued, moved, completed and pulled.
 func hashVersions(t *testing.T, n int) (versions []jobs.Row) {
 	for i, queued := range foreignRows(t, n, 9) {
+		moved, _ := queued.Job.Rehome("a")
 		completed, _ := queued.Job.Complete(jobs.Value{byte(i)}, queued.Job.CreatedAt.Add(time.Second))
-		versions = append(versions, queued, jobs.Row{Job: completed})
+		completed.Attempts = 1
+		pulled, _ := completed.Pull()
+		versions = append(versions, queued, jobs.Row{Job: moved}, jobs.Row{Job: completed}, jobs.Row{Job: pulled})
 	}
 	return versions
 }

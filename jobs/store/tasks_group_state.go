@@ -45,9 +45,9 @@ const maxEarlierJobs = 16
 
 const earlierJobsSQL = `
 SELECT m.id, t.phase = 1 FROM (
-  SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 0 LIMIT ?5)
-  UNION ALL SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 1 LIMIT ?5)
-  UNION ALL SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 2 AND place <= ?3 LIMIT ?5)
+  SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 0 LIMIT +?5)
+  UNION ALL SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 1 LIMIT +?5)
+  UNION ALL SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 2 AND place <= ?3 LIMIT +?5)
 ) AS m CROSS JOIN tasks AS t ON t.n = m.n
 WHERE t.phase = 1 OR m.state = 1 OR (m.place, m.id) < (?3, ?4)`
 
