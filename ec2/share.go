@@ -128,6 +128,7 @@ func (s *Scheduler) Share(now time.Time, current ...Worker) []byte {
 	out := sharedState{Pauses: s.paused.toggles, Handlers: s.cfg.Runs.Handlers(), Versions: maps.Clone(s.versions), Readiness: s.readiness()}
 	out.Marks = s.ledger.marks()
 	s.shareRollouts(now, &out)
+
 	// unlisted has the workers on machines that this node does not see, but the peer may.
 	var unlisted []string
 	for _, w := range s.newestLocal(current) {
@@ -144,6 +145,7 @@ func (s *Scheduler) Share(now time.Time, current ...Worker) []byte {
 	}
 	slices.Sort(out.Workers)
 	slices.Sort(unlisted)
+
 	out.Asked = s.formatOrders()
 	if out.Leads = s.leading; s.leading {
 		out.Drain = s.orders.Drain
@@ -159,6 +161,7 @@ func (s *Scheduler) Share(now time.Time, current ...Worker) []byte {
 		}
 		slices.Sort(out.Idle)
 	}
+
 	known := out.Workers
 	for {
 		out.Workers = slices.Concat(known, unlisted)
@@ -196,6 +199,7 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 	defer s.recordLeaderDecision(now) // after the unlock
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.peer.receivedAt = now
 	s.peer.leads, s.peer.decision = in.Leads, in.Decision
 	for k, m := range in.Marks {
@@ -210,6 +214,7 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 			s.peer.workers[w.Instance] = w
 		}
 	}
+
 	switch {
 	case in.FreePlan:
 		s.peer.pause = freePlanPause
@@ -226,6 +231,7 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 	}
 	s.peer.leadsWithoutHandlers = in.Leads && !in.Handlers
 	s.receiveRollouts(now, &in)
+
 	// Drop the records of removed versions, which the nodes would otherwise pass back and forth for ever.
 	if s.newest != nil {
 		maps.DeleteFunc(in.Versions, func(id string, _ versionRecord) bool { return s.newest[id] == nil })
@@ -233,6 +239,7 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 	if s.cfg.Runs.Handlers() {
 		s.versions.merge(in.Versions)
 	}
+
 	if in.Pauses > s.paused.toggles {
 		s.paused.toggles = in.Pauses
 		s.wakeSoon()

@@ -74,7 +74,8 @@ func (s *ResultQueue) scanFeed(ctx context.Context, owner string, scan *feedScan
 		}
 		release := func() {}
 		if n >= freeWindows {
-			if release = s.admitBy(ctx, deadline); release == nil {
+			release = s.admitBy(ctx, deadline)
+			if release == nil {
 				return true, ctx.Err()
 			}
 		}

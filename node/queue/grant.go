@@ -110,7 +110,7 @@ const (
 	noJobs                                // grant.more is closed when there are some
 )
 
-// grantOrWant leases available jobs, unless those of a peer with the given heads come first.
+// grantOrWant leases available jobs, unless a peer with the given heads has jobs that come first.
 func (q *Queue) grantOrWant(w jobs.Worker, c jobs.Capacity, theirs *lease.Heads) grant {
 	q.mu.Lock()
 	defer q.mu.Unlock()

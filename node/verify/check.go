@@ -137,6 +137,7 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 			v.running.Add(1)
 		}
 	}
+
 	v.exec.Advance(hashchain.Chunk)
 	ended := slices.Clone(v.exec.Done())
 	for _, ch := range ended {
@@ -153,6 +154,7 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 			v.toConfirm = append(v.toConfirm, c)
 		}
 	}
+
 	if len(v.toConfirm) > 0 {
 		if c := v.toConfirm[0]; c.advanceReference() {
 			v.toConfirm = v.toConfirm[1:]
@@ -293,6 +295,7 @@ func (v *Verifier) finish(ctx context.Context, c *check) error {
 		v.selfCheck(c.id)
 		return nil
 	}
+
 	if c.reason == sampled {
 		v.wrong.Add(1)
 		s := c.claims[0]
@@ -308,6 +311,7 @@ func (v *Verifier) finish(ctx context.Context, c *check) error {
 	} else if err := v.correctJob(ctx, c); err != nil {
 		return err
 	}
+
 	v.removeCheck(c)
 	wrong := v.mismatches(c, c.values) // includes the claims made during the check
 	for _, s := range wrong {

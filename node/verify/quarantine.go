@@ -249,6 +249,7 @@ func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, re
 			v.lifted = make(chan struct{})
 		}
 	}
+
 	for len(v.rows) > jobs.MaxQuarantines {
 		var first jobs.Quarantine
 		for _, q := range v.rows {
@@ -259,6 +260,7 @@ func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, re
 		delete(v.rows, first.Subject)
 	}
 	v.mu.Unlock()
+
 	if len(quarantined) > 0 {
 		requeued = v.revoke(quarantined)
 	}

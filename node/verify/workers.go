@@ -197,7 +197,7 @@ func (v *Verifier) doubtsAbout(match func(worker string) bool, since time.Time) 
 	return doubts
 }
 
-// queueResultsOf queues the results of doubtsAbout, and forgets those of the matching workers. The caller holds mu.
+// queueResultsOf queues the results of doubtsAbout, and forgets the matching workers' results. The caller holds mu.
 func (v *Verifier) queueResultsOf(match func(worker string) bool, since time.Time) {
 	// No queued check may delay a result that consumers wait for. The stored ones are loaded again.
 	for _, c := range v.suspects {

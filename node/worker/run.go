@@ -55,6 +55,7 @@ func Run(parent context.Context, cfg Config) (err error) {
 			}
 		})
 	}
+
 	src := &rejectionWatcher{source: cl, now: time.Now, stop: stop}
 	switch {
 	case cfg.EC2:
@@ -62,6 +63,7 @@ func Run(parent context.Context, cfg Config) (err error) {
 	case cl.RenewToken == nil: // a fixed token; one from a file gets no limit, because it may still be replaced
 		src.limit, src.untilAccepted = tokenRejectionLimit, true
 	}
+
 	if cfg.Handlers != nil {
 		return workWithHandlers(ctx, cfg.Config, cl, *cfg.Handlers, cfg.Options)
 	}
@@ -81,6 +83,7 @@ func Run(parent context.Context, cfg Config) (err error) {
 		}
 		log.Info("a worker token owns no jobs; continuing as with --registered")
 	}
+
 	runHashJobs := func(cfg hashworker.Config) error {
 		err := hashworker.Run(ctx, cfg, src)
 		if errors.Is(err, hashworker.ErrCutOff) {

@@ -275,6 +275,7 @@ func (c *Client) postToAnyNode(ctx context.Context, path string, body []byte, pr
 		if err == nil {
 			return noRetry, nil
 		}
+
 		if e, ok := errors.AsType[*jobs.Error](err); ok {
 			if !isSpecificToNode(e) {
 				return noRetry, e
@@ -317,6 +318,7 @@ func (c *Client) post(ctx context.Context, node *url.URL, path string, body []by
 	if err != nil {
 		return err
 	}
+
 	h := c.longPollHTTP
 	if path == reportPath {
 		// Reports bypass the hang detector, because failing over that early would not help. The other node takes over
@@ -327,6 +329,7 @@ func (c *Client) post(ctx context.Context, node *url.URL, path string, body []by
 		// A node that is only slow would grant leases that are then lost, and this call ends soon anyway.
 		h = c.directHTTP
 	}
+
 	resp, err := h.Do(req)
 	if err != nil {
 		return err

@@ -76,7 +76,7 @@ func CheckHealth(statuses []api.Status, check HealthCheck) Health {
 	return h
 }
 
-// NodeProblems returns the problems of a node, without those of the whole queue.
+// NodeProblems returns a node's own problems, and not the whole queue's.
 func NodeProblems(s *api.Status) (texts []string) {
 	found := findings{HealthCheck: HealthCheck{MaxLag: status.InFlight}}
 	found.checkNode(s)
