@@ -1,6 +1,18 @@
-// Package jobs defines a job, the job's life cycle and the terms that every other package uses. The
-// package holds no state, starts no goroutine, reads no clock and does no I/O; time and randomness are
-// arguments.
+// Package jobs defines a job, the job's life cycle and the terms that every other package uses.
+//
+// A program that calls a node with [workmanager/web/client] needs only a few of its types:
+//
+//   - [ID] names a job, and [ParseID] reads one from text.
+//   - [View] is a job as a node shows it, with its [State].
+//   - [Result] is a completed hash job, with its [Value].
+//   - [ListQuery] selects a [List] of jobs, and [ResultsQuery] a page of [Results].
+//   - [Ack] is the durability that a write requires, and [Durability] is what it got.
+//   - [Error] is an error from a node, and [CodeOf] returns its stable [Code].
+//
+// Most other names are for nodes and workers. [Broken] and the constants whose names begin with Rule
+// exist only for this project's tests.
+//
+// # Hash jobs and program jobs
 //
 // A hash job is (v1, iterations): v1 = SHA-512(data) is the first of the
 // iterations, taken while the data arrived, and the data itself is never kept.
@@ -65,6 +77,9 @@
 //     from a checkpoint of a row with fewer restarts.
 //
 // # Files
+//
+// The package holds no state, starts no goroutine, reads no clock and does no I/O; time and randomness are
+// arguments.
 //
 // All jobs:
 //

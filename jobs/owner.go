@@ -49,6 +49,7 @@ func Serves(ctx context.Context, kind string) bool {
 }
 
 // WithEnrolled marks ctx as belonging to an enrolled worker, which may run registered programs.
+// Only this project's tests call it.
 func WithEnrolled(ctx context.Context) context.Context { return WithWorker(ctx, "") }
 
 // WithWorker is like WithEnrolled, and also records the worker's name.
@@ -66,6 +67,7 @@ func Enrolled(ctx context.Context) bool { return rights.Of(ctx).IsEnrolled }
 func WorkerOf(ctx context.Context) string { return rights.Of(ctx).Worker }
 
 // WithFleetWorker is like WithWorker for a worker that the fleet has started, which may run handler programs.
+// Only this project's tests call it.
 func WithFleetWorker(ctx context.Context, name string) context.Context {
 	r := rights.Of(ctx)
 	r.IsEnrolled = true

@@ -1,7 +1,7 @@
 package jobs
 
-// Broken reports whether a replication rule is switched off. It is always false, except in the tests
-// that scripts/mutants builds.
+// Broken exists only for this project's tests. It reports whether a replication rule is switched off,
+// and is always false, except in the tests that scripts/mutants builds.
 func Broken(string) bool { return false }
 
 // Replication rules that the simulator (node/internal/tools/sim) breaks in turn, to prove that each violation is
@@ -12,6 +12,8 @@ func Broken(string) bool { return false }
 // cursor, and a backfill then rereads the feed. A boot is one start of a node. The floor is the time before which
 // both nodes delete ended jobs. A write is confirmed once it is known to be on the peer's disk. To pull a result
 // is to consume it, so that it is delivered once. In the names, Copy means a row sent by gossip.
+//
+// These names exist only for this project's tests; see [Broken].
 const (
 	RuleOpenBelowFloor      = "M1"         // open rows below the floor are accepted; the mutant refuses them
 	RuleReset               = "M2"         // a reader whose cursor is no longer valid rereads the feed from the start
@@ -45,6 +47,8 @@ const (
 // Rules for blobs and claims (requests to run an attempt). A version is one state of a row. A version from the peer
 // is parked (stored, but not applied) until its blobs are fetched. An Effect acknowledges to the peer that a row is
 // applied with its blobs. See also node/pairtest/mutants_test.go.
+//
+// These names exist only for this project's tests; see [Broken].
 const (
 	RuleHoldThenLook       = "C2"   // a writer protects a blob from deletion before checking that it exists
 	RuleRowThenUnlink      = "C3"   // a file is unlinked after the commit that removes its last reference
@@ -87,6 +91,8 @@ const (
 )
 
 // Rules for the limits of kinds; see Limiter.
+//
+// These names exist only for this project's tests; see [Broken].
 const (
 	RulePermitHoldsSlot  = "K1" // a permit counts against the concurrency limit
 	RulePermitHoldsStart = "K2" // a permit counts against the rate limit
@@ -95,6 +101,8 @@ const (
 )
 
 // Rules for groups.
+//
+// These names exist only for this project's tests; see [Broken].
 const (
 	RuleOrderAgreed = "G1" // an ordered job is leased only if it is ready on both nodes
 	RulePlaceRaised = "G2" // a new job sorts after the open jobs of its group, even if the clock is behind
@@ -102,6 +110,8 @@ const (
 
 // Rules for a node that may be behind, that is, may lack rows that its peer has; see sync.State. A frame is one
 // message of the peer's reply to a feed request.
+//
+// These names exist only for this project's tests; see [Broken].
 const (
 	RuleBehindAtStart   = "B1"  // a node is behind from its start until it has read the peer's feed
 	RuleRowsAreFrames   = "B1b" // each row received counts as a sign that the peer's feed is arriving
@@ -118,6 +128,8 @@ const (
 )
 
 // Rules for a node that is slow but alive.
+//
+// These names exist only for this project's tests; see [Broken].
 const (
 	RuleFramesWhileReading = "S1" // a node sends frames while it reads the rows of a reply
 	RuleLagDelaysTimers    = "S2" // leases, claims and cron slots wait for the rows that are still in the peer's feed
@@ -126,6 +138,8 @@ const (
 )
 
 // Rules for the start of a job's work; see Task.Started.
+//
+// These names exist only for this project's tests; see [Broken].
 const (
 	RuleStartIsMerged        = "T1" // a start is merged apart from the state of the lease
 	RuleStartNeedsCurrentRow = "T2" // a node that is behind refuses a request that contains a start
@@ -133,6 +147,8 @@ const (
 
 // Rules that have no mutant. The simulator has its own code for them, so breaking them there would prove nothing
 // about a node.
+//
+// These names exist only for this project's tests; see [Broken].
 const (
 	RuleWaitBeforeCommit = "M13" // a write registers its wait for the peer's confirmation before it commits
 	RuleFollow           = "M16" // a node keeps reading the peer's feed even if gossip announces no new rows
