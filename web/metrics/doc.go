@@ -7,5 +7,5 @@
 //	exporter.go   Exporter, which combines them with the Go runtime's metrics and counts downloads of the binary
 //
 // web/status.go serves GET /metrics and hides what a client may not see. web/alerts.yml has the alerts.
-// The tests are in package web.
+// TestMetricsPage generates web/docs/metrics.md. The other tests are in package web.
 package metrics
