@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as endOfTurn, setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 
 /**
@@ -34,6 +34,7 @@ const SUBMITTERS = 32;
 const BATCH_SUBMITTERS = 4;
 const BATCH_SIZE = 500;
 const CONCURRENCY = 50;
+const REPLICA_TIMEOUT_MS = 10_000;
 
 /** @type {Settings} */
 const settings = JSON.parse(readFileSync(process.argv[2], "utf8"));
@@ -53,16 +54,42 @@ async function openWorkmanager() {
   };
 }
 
+/**
+ * Returns a submit that also waits for Redis's replica. WAIT blocks its connection, so the submits of
+ * one turn of the event loop share one, which is sent right behind them.
+ * @param {Library["submit"]} submit
+ * @param {{ wait: (replicas: number, timeout: number) => Promise<number> }} redis the connection that submit uses
+ * @returns {Library["submit"]}
+ */
+function withReplica(submit, redis) {
+  /** @type {Promise<number> | undefined} */
+  let nextWait;
+  return async (input, key) => {
+    nextWait ??= endOfTurn().then(() => {
+      nextWait = undefined;
+      return redis.wait(1, REPLICA_TIMEOUT_MS);
+    });
+    const [, replicas] = await Promise.all([submit(input, key), nextWait]);
+    return { durability: replicas > 0 ? "both" : "local" };
+  };
+}
+
 /** @returns {Promise<Library>} */
 async function openBullMQ() {
-  const { Queue, Worker } = createRequire(`${settings.path}/`)("bullmq");
+  const loadModule = createRequire(`${settings.path}/`);
+  const { Queue, Worker } = loadModule("bullmq");
+  const { Redis } = loadModule("ioredis");
   const { hostname, port } = new URL(settings.url);
   const tls = settings.ca ? { ca: readFileSync(settings.ca) } : undefined;
   const connection = { host: hostname, port: Number(port), password: settings.secret, tls };
-  const queue = new Queue(KIND, { connection });
+  const redis = new Redis(connection);
+  const queue = new Queue(KIND, { connection: redis });
   await queue.waitUntilReady();
+
+  /** @type {Library["submit"]} */
+  const submit = (input, key) => queue.add(KIND, input, key ? { jobId: key } : {});
   return {
-    submit: (input, key) => queue.add(KIND, input, key ? { jobId: key } : {}),
+    submit: settings.nodes === 2 ? withReplica(submit, redis) : submit,
     submitMany: (inputs) => queue.addBulk(inputs.map((data) => ({ name: KIND, data }))),
     work: (handler) => new Worker(KIND, handler, { connection, concurrency: CONCURRENCY, autorun: false }).run(),
   };
@@ -94,7 +121,7 @@ async function submitEach(library, inputs, concurrency) {
     const job = await library.submit(input, settings.keys === "caller" ? input.pad.slice(0, 32) : undefined);
     if (job.durability === "both") onBoth++;
   });
-  return settings.nodes === 2 && settings.library === "workmanager" ? { "% both": (100 * onBoth) / inputs.length } : {};
+  return settings.nodes === 2 ? { "% both": (100 * onBoth) / inputs.length } : {};
 }
 
 /**

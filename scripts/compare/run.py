@@ -12,8 +12,11 @@ and stores no results. In the celery- parts, our side is the same Celery applica
 as its broker, whose store holds 300 revocations (times --scale).
 River has a FetchCooldown of 1 ms.
 
+In js-submit-pair, Redis has a replica that also syncs each write, and a submit ends when "WAIT 1"
+has confirmed it. BullMQ's workers do not wait for a replica, so only submits are compared.
+
 A cell is the median of the rounds, with their minimum and maximum. A ratio is taken within each
-round. CPU time is user plus system time, with child processes and both nodes of a pair.
+round. CPU time is user plus system time, with child processes and both nodes or both Redis servers.
 
 It needs Linux, Go, Node.js, Redis and PostgreSQL. It installs the libraries of scripts/compare/tools
 into ~/.cache/workmanager-tools, with npm, and pip or micromamba.
@@ -62,7 +65,7 @@ def list_parts() -> Iterator[Part]:
     drain = js("js-drain", workload="drain", summary="drain at concurrency 50")
     keys = replace(submit, name="js-submit-keys", keys="caller", warm_up=100_000)  # random keys slow a large store
     yield submit
-    yield replace(submit, name="js-submit-pair", nodes=2, summary="js-submit on a pair; Redis has no replica")
+    yield replace(submit, name="js-submit-pair", nodes=2, summary="js-submit on a pair; Redis waits for a replica")
     yield js("js-single", workload="single", jobs=2000, warm_up=2000, summary="one submit at a time, mean")
     yield js("js-batch", workload="batch", jobs=50_000, summary="submitMany or addBulk of 500, four at a time")
     latency = js("js-latency", workload="latency", jobs=200, warm_up=100, summary="from submit to start, median")

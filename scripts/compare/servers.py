@@ -74,14 +74,14 @@ class Node:
 class Redis:
     """A Redis server that syncs each write. With keys it uses TLS, the node's certificate and a password."""
 
-    def __init__(self, scratch: Scratch, program: str, keys: Path | None) -> None:
-        self.data = scratch.dir / "redis"
+    def __init__(self, scratch: Scratch, program: str, keys: Path | None, name: str = "redis") -> None:
+        self.data = scratch.dir / name
         self.data.mkdir()
         self._scratch = scratch
         self._keys = keys
         self._port = free_port()
         self.access = {"url": f"redis://{HOST}:{self._port}"}
-        settings = [f"bind {HOST}", "dir redis", "appendonly yes", "appendfsync always", 'save ""']
+        settings = [f"bind {HOST}", f"dir {name}", "appendonly yes", "appendfsync always", 'save ""']
         if keys:
             password = secrets.token_hex()
             self.access = {"url": f"rediss://{HOST}:{self._port}", "secret": password, "ca": str(keys / "ca.crt")}
@@ -89,8 +89,8 @@ class Redis:
             settings += [f'tls-cert-file "{keys}/a/node.crt"', f'tls-key-file "{keys}/a/node.key"']
         else:
             settings += [f"port {self._port}"]
-        (scratch.dir / "redis.conf").write_text("\n".join(settings))
-        self.process = scratch.start([program, "redis.conf"], signal.SIGINT)
+        (scratch.dir / f"{name}.conf").write_text("\n".join(settings))
+        self.process = scratch.start([program, f"{name}.conf"], signal.SIGINT)
         self.process.wait_until(self._connect)
 
     def _connect(self) -> bool:
@@ -98,15 +98,28 @@ class Redis:
         if self._keys:
             connection = _tls_context(self._keys).wrap_socket(connection, server_hostname=HOST)
         self._connection = self._scratch.enter_context(connection)
-        self._replies = self._scratch.enter_context(connection.makefile())
+        self._replies = self._scratch.enter_context(connection.makefile(encoding="latin1", newline=""))
         if self._keys:
             self.call(f"AUTH {self.access['secret']}")
         return self.call("PING") == "PONG"
 
+    def add_replica(self, replica: Redis) -> None:
+        """Make another server a replica of this one, and wait until it syncs each write. Neither may use TLS."""
+        self.call("CONFIG SET repl-diskless-sync-delay 0")
+        replica.call(f"REPLICAOF {HOST} {self._port}")
+
+        # After its first copy, a replica syncs nothing until it has rewritten its log.
+        ready = {"master_link_status:up", "aof_enabled:1", "aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"}
+        replica.process.wait_until(lambda: ready <= set(replica.call("INFO").split()))
+        self.call("INCR probe")
+        self.process.wait_until(lambda: self.call("WAIT 1 100") == "1")
+
     def call(self, command: str) -> str:
-        """Send an inline command whose reply is a word or a number."""
+        """Send an inline command whose reply is a string or a number."""
         self._connection.sendall(f"{command}\r\n".encode())
         reply = self._replies.readline().strip()
+        if reply.startswith("$"):
+            return self._replies.read(int(reply[1:]) + len("\r\n")).strip()
         if not reply.startswith(("+", ":")):
             raise Failure(f"Redis: {command.split()[0]}: {reply or 'connection closed'}")
         return reply[1:]

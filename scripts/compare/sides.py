@@ -210,11 +210,16 @@ def _run_bench(build: Build, scratch: Scratch, tools: Tools, part: Part) -> Figu
 def measure_bullmq(build: Build, scratch: Scratch, tools: Tools, part: Part) -> Figures:
     keys = create_keys(scratch, build.binary) if part.transport == "tls" else None
     redis = Redis(scratch, tools.redis, keys)
+    servers = [redis.process]
+    if part.nodes == 2:
+        replica = Redis(scratch, tools.redis, keys, "replica")
+        redis.add_replica(replica)
+        servers.append(replica.process)
 
     def count_completed() -> int:
         return int(redis.call("ZCARD bull:small:completed"))
 
-    library = _Library("bullmq", tools.bullmq, redis.access, [redis.process], count_completed)
+    library = _Library("bullmq", tools.bullmq, redis.access, servers, count_completed)
     figures = library.measure(scratch, tools, part)
     if part.workload != "waiting":
         return figures
