@@ -15,7 +15,7 @@ import (
 // web/lib-build makes. openapi.yaml is the contract, against which the tests check every response. A test
 // with -update generates openapi.json from it, so that the binary needs no YAML parser.
 //
-//go:embed assets docs/*.md docs/*.svg clients/workmanager.py clients/workmanager.mjs openapi.yaml openapi.json
+//go:embed assets docs/*.md docs/*.png docs/*.svg clients/workmanager.py clients/workmanager.mjs openapi.yaml openapi.json
 var files embed.FS
 
 var site = pages.New(files)

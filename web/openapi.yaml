@@ -3118,6 +3118,7 @@ paths:
           headers: *document
           content:
             text/html: {schema: {type: string}}
+            image/png: {schema: {type: string, format: binary}}
             image/svg+xml: {schema: {type: string}}
         '304': {$ref: '#/components/responses/NotModified'}
         '404': {$ref: '#/components/responses/NotFound'}

@@ -19,6 +19,7 @@ var mediaTypes = map[string]string{
 	".py":   "text/x-python; charset=utf-8",
 	".json": "application/json",
 	".yaml": "application/yaml",
+	".png":  "image/png",
 	".svg":  "image/svg+xml",
 	".txt":  "text/plain; charset=utf-8",
 	"":      "text/plain; charset=utf-8",

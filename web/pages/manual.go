@@ -77,7 +77,7 @@ func renderManual(root fs.FS) (map[string]document, error) {
 		}
 		name, isPage := strings.CutSuffix(f.Name(), ".md")
 		if !isPage {
-			all[name] = svgDocument(text)
+			all[name] = imageDocument(name, text)
 			continue
 		}
 		title, _, _ := strings.Cut(strings.TrimPrefix(string(text), "# "), "\n")
@@ -105,6 +105,15 @@ func renderMarkdown(text []byte) []byte {
 		return renderer.RenderNode(&b, n, entering)
 	})
 	return b.Bytes()
+}
+
+// imageDocument returns an image of the manual, with the media type of its file name.
+func imageDocument(name string, image []byte) document {
+	ext := path.Ext(name)
+	if ext == ".svg" {
+		return svgDocument(image)
+	}
+	return newDocument(mediaTypes[ext], image)
 }
 
 // svgDocument returns an SVG with a content security policy that allows only its style element.
