@@ -55,7 +55,7 @@ func apiPage(t *testing.T, doc *openapi3.T) string {
 	var b strings.Builder
 	b.WriteString("# HTTP API\n\n<!-- Generated from openapi.yaml by go test ./web -run APIPage -update. -->\n\n" +
 		"A node serves the OpenAPI file at `/v1/openapi.yaml` and `/openapi.json`. [Security](security.md#credentials) lists who may call a route,\n" +
-		"and [Operations](operations.md#upgrade-a-pair) which releases work together.\n\n" +
+		"and [Upgrading](upgrading.md) which releases work together.\n\n" +
 		"The examples need a running node, bash, jq, curl 7.84 or later, and these definitions. For a node with keys, add\n" +
 		"`--cacert keys/ca.crt -H \"Authorization: Bearer $TOKEN\"` to each call.\n\n" +
 		"```sh\n" + exampleSetup + "```\n")

@@ -90,6 +90,47 @@ func TestManual_keepsReleasedAddresses(t *testing.T) {
 	}
 }
 
+// Released alerts, messages and dashboards refer to these headings. An empty list stands for the page itself.
+func TestManual_keepsReleasedAnchors(t *testing.T) {
+	const alerts = `backupold blobslost certificateends clocksdiffer commitsslow diskfillsup fleetatmax fleetidle
+		fleetpaused historyoutgrowsdisk internalerrors jobsfail kindunserved launchesrefused leaseslost nodata nodedown
+		notwritable overloaded pairnotinstep queuedown queueold replicationlags rowsdamaged schedulefailing stalled
+		valuesdisagree versionsdiffer workerwrong`
+	released := map[string][]string{
+		"aws":        {"restore-a-pair"},
+		"celery":     {},
+		"dashboard":  {"the-page-of-a-job"},
+		"operations": {"upgrade-a-pair"},
+		"protocol":   {},
+	}
+	for name := range strings.FieldsSeq(alerts) {
+		released["alerts"] = append(released["alerts"], "workmanager"+name)
+	}
+
+	h := pageServer(t, fixedStatus{})
+	for name, anchors := range released {
+		got := get(h, "GET", "/docs/"+name)
+		if got.StatusCode != 200 {
+			t.Errorf("GET /docs/%s = %d, want 200", name, got.StatusCode)
+		}
+		page := body(t, got)
+		for _, anchor := range anchors {
+			if !strings.Contains(page, `id="`+anchor+`"`) {
+				t.Errorf("/docs/%s has no heading #%s", name, anchor)
+			}
+		}
+	}
+}
+
+func TestManual_servesImagesWithTheirTypes(t *testing.T) {
+	h := pageServer(t, fixedStatus{})
+	for name, want := range map[string]string{"dashboard.png": "image/png", "design.svg": "image/svg+xml"} {
+		if got := get(h, "GET", "/docs/"+name).Header.Get("Content-Type"); got != want {
+			t.Errorf("%s has the type %q, want %q", name, got, want)
+		}
+	}
+}
+
 // TestManual follows every link of every page as a node serves it, anchors included.
 func TestManual(t *testing.T) {
 	jobstest.SkipIfRace(t)

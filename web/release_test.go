@@ -20,7 +20,7 @@ func TestRelease_sameNumberEverywhere(t *testing.T) {
 		"clients/workmanager_django/private.py": fmt.Sprintf("__version__ = %q", client.Version),
 		"clients/package.json":                  fmt.Sprintf(`  "version": %q,`, client.Version),
 		"clients/source/javascript/index.mjs":   fmt.Sprintf("export const VERSION = %q;", client.Version),
-		"docs/operations.md":                    fmt.Sprintf("| %s | this one | %d |", client.Version, store.LatestSchema()),
+		"docs/upgrading.md":                     fmt.Sprintf("| %s | this one | %d |", client.Version, store.LatestSchema()),
 	} {
 		text, err := os.ReadFile(path)
 		if err != nil {

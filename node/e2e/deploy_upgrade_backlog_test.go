@@ -147,7 +147,7 @@ func (p *balancedPair) awaitSync() {
 	}
 }
 
-// restart stops a node, calls whileDown with its peer, and starts the node again, as operations.md says.
+// restart stops a node, calls whileDown with its peer, and starts the node again, as upgrading.md says.
 func (p *balancedPair) restart(name string, whileDown func(peer *harness.Node)) {
 	p.t.Helper()
 	node, peer := &p.a, p.b

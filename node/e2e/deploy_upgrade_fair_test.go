@@ -14,7 +14,7 @@ import (
 // releaseWithoutFairKinds is the last release with schema 10.
 const releaseWithoutFairKinds = "8b53eec8"
 
-// The pair is rolled back one node at a time, as operations.md says, and node b is then upgraded again.
+// The pair is rolled back one node at a time, as upgrading.md says, and node b is then upgraded again.
 //
 // Guarantee: deployment.
 func TestUpgrade_rollbackKeepsTheJobsAndTheSettingOfAFairKind(t *testing.T) {

@@ -71,7 +71,7 @@ func TestUpgrade_finishesTheWorkOfTheLastRelease(t *testing.T) {
 	}
 }
 
-// The schemas are equal, so the data directories stay in place, as operations.md says.
+// The schemas are equal, so the data directories stay in place, as upgrading.md says.
 //
 // Guarantee: deployment.
 func TestUpgrade_lastReleaseFinishesTheWorkAfterARollback(t *testing.T) {

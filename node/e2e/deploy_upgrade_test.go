@@ -112,7 +112,7 @@ func TestUpgrade_oneNodeAtATime(t *testing.T) {
 	upgradeUnderLoad(t, buildCommit(t, lastRelease), func(*pair) {})
 }
 
-// upgradeUnderLoad takes a new pair from the program old to this build, one node at a time, as operations.md says.
+// upgradeUnderLoad takes a new pair from the program old to this build, one node at a time, as upgrading.md says.
 // It checks that clients see no error at the node that runs, that the two builds replicate each other's jobs, and
 // that every value is right in the end. It calls checkMixed while only node a is upgraded.
 func upgradeUnderLoad(t *testing.T, old string, checkMixed func(*pair)) *pair {

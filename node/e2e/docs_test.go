@@ -150,6 +150,7 @@ trap finish EXIT
 n=0 pids=
 `)
 	n := 0
+	shown := harness.ShownOutputs(t, page)
 	if strings.Contains(harness.ReadText(t, page), "(security.md#create-keys-and-tokens)") { // the reader follows the link first
 		b.WriteString(harness.CodeBlock.FindStringSubmatch(harness.ReadText(t, "../../web/docs/security.md"))[3])
 	}
@@ -180,6 +181,9 @@ n=0 pids=
 				fmt.Fprintf(&b, "serve %s\n", shellWord(line))
 				continue
 			}
+			if args := argumentsOf(line); shown[args] != "" {
+				line = "WORKMANAGER_OUTPUT=table workmanager " + args + " | tee " + shellWord(args+".out")
+			}
 			if command, code, ok := strings.Cut(line, "# exit code "); ok {
 				line = "code=0; " + command + " || code=$?; test $code = " + code
 			}
@@ -187,6 +191,22 @@ n=0 pids=
 		}
 	}
 	return b.String()
+}
+
+// argumentsOf returns a line of a page without the program's name and the comment.
+func argumentsOf(line string) string {
+	command, _, _ := strings.Cut(line, " #")
+	return strings.TrimSpace(strings.TrimPrefix(command, "workmanager "))
+}
+
+// checkShownOutputs compares the outputs on a page with those that its script has saved in dir.
+func checkShownOutputs(t *testing.T, page, dir string) {
+	t.Helper()
+	for args, shown := range harness.ShownOutputs(t, page) {
+		if diff := harness.CompareHeadings(shown, harness.ReadText(t, dir, args+".out")); diff != "" {
+			t.Errorf("%s: %s: %s", page, args, diff)
+		}
+	}
 }
 
 func shellWord(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
@@ -203,7 +223,7 @@ func celeryExports(t *testing.T) string {
 }
 
 // withoutCommands are the pages that have no commands, or whose commands another test runs.
-var withoutCommands = []string{"CONTRIBUTING.md", "aws.md", "cli.md", "django.md", "glossary.md", "go-client.md", "guarantees.md", "index.md", "limits.md", "migrating.md", "monitoring.md", "performance.md"}
+var withoutCommands = []string{"CONTRIBUTING.md", "aws.md", "cli.md", "django.md", "glossary.md", "go-client.md", "guarantees.md", "index.md", "limits.md", "metrics.md", "migrating.md", "monitoring.md", "performance.md", "upgrading.md"}
 
 // TestDocs_commands runs every command of every page, in a network of its own,
 // where 10.0.0.1 and 10.0.0.2 are this machine. What says that it is not run says
@@ -260,6 +280,9 @@ func TestDocs_commands(t *testing.T) {
 			}
 			if p.Code != 0 {
 				t.Errorf("%s: exit code %d\n%s\n%s", page, p.Code, harness.Tail(p.Out.String(), 4000), harness.Tail(p.Log.String(), 4000))
+			}
+			if page != tutorialPage { // TestDocs_tutorialPair checks its outputs
+				checkShownOutputs(t, page, dir)
 			}
 			isRunPage := strings.HasPrefix(filepath.Base(page), "run")
 			if log := p.Log.String(); isRunPage && strings.Contains(strings.ToLower(log), "warning:") {

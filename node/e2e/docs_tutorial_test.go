@@ -21,19 +21,21 @@ import (
 	"workmanager/web/api"
 )
 
-// readmePair runs the README's example of a pair.
-type readmePair struct {
+const tutorialPage = "../../web/docs/getting-started.md"
+
+// tutorialPair runs the tutorial's example of a pair.
+type tutorialPair struct {
 	t            *testing.T
 	dir          string // the working directory of the commands and the workers
 	addrA, addrB string
 	env          []string // replaces the default ports and the number of CPUs
-	readme       string
+	page         string
 }
 
-// newReadmePair gives the example free ports and shorter jobs. The built binary stands in for "go build".
-func newReadmePair(t *testing.T) *readmePair {
+// newTutorialPair gives the example free ports and shorter jobs. The built binary stands in for "go build".
+func newTutorialPair(t *testing.T) *tutorialPair {
 	t.Helper()
-	p := &readmePair{t: t, dir: t.TempDir()}
+	p := &tutorialPair{t: t, dir: t.TempDir()}
 	if err := errors.Join(
 		os.Symlink(harness.RepoPath("web"), filepath.Join(p.dir, "web")),
 		os.Symlink(harness.Binary, filepath.Join(p.dir, "workmanager")),
@@ -46,10 +48,10 @@ func newReadmePair(t *testing.T) *readmePair {
 		"WORKMANAGER_LISTEN=" + p.addrA, "WORKMANAGER_NODE=http://" + p.addrA,
 		"WORKMANAGER_GOSSIP=" + gossipA, "WORKMANAGER_MAX_WORKERS=2",
 	}
-	p.readme = strings.NewReplacer(
+	p.page = strings.NewReplacer(
 		"127.0.0.1:5001", p.addrB, "127.0.0.1:7946", gossipA, "127.0.0.1:7947", jobstest.ReserveAddr(t),
 		"--iterations 2M", "--iterations 100000",
-	).Replace(harness.ReadText(t, "../../README.md"))
+	).Replace(harness.ReadText(t, tutorialPage))
 	t.Cleanup(func() {
 		for pid := range p.processes() {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited
@@ -59,11 +61,11 @@ func newReadmePair(t *testing.T) *readmePair {
 }
 
 // start starts the command that contains text.
-func (p *readmePair) start(text string) *harness.Process {
+func (p *tutorialPair) start(text string) *harness.Process {
 	p.t.Helper()
-	m := regexp.MustCompile("`(\\./workmanager [^`]*" + text + "[^`]*)`").FindStringSubmatch(p.readme)
+	m := regexp.MustCompile(`(?m)^(\./workmanager .*` + text + `.*)$`).FindStringSubmatch(p.page)
 	if m == nil {
-		p.t.Fatalf("no command of the README has %q", text)
+		p.t.Fatalf("no command of the tutorial has %q", text)
 	}
 	return harness.LaunchBy(p.t, func(cmd *exec.Cmd) error {
 		cmd.Dir = p.dir
@@ -73,7 +75,7 @@ func (p *readmePair) start(text string) *harness.Process {
 }
 
 // startNodes starts both nodes, and waits until they are in sync.
-func (p *readmePair) startNodes() (a, b *harness.Node) {
+func (p *tutorialPair) startNodes() (a, b *harness.Node) {
 	p.t.Helper()
 	a = &harness.Node{Process: p.start("data/a"), Addr: p.addrA, HTTP: &http.Client{}}
 	b = &harness.Node{Process: p.start("data/b"), Addr: p.addrB, HTTP: &http.Client{}}
@@ -89,7 +91,7 @@ func (p *readmePair) startNodes() (a, b *harness.Node) {
 }
 
 // enqueue submits the backlog, and returns the IDs of its jobs.
-func (p *readmePair) enqueue() []string {
+func (p *tutorialPair) enqueue() []string {
 	p.t.Helper()
 	cmd := p.start("enqueue")
 	cmd.MustSucceed()
@@ -97,14 +99,14 @@ func (p *readmePair) enqueue() []string {
 }
 
 // interrupt stops a node as Ctrl-C does.
-func (p *readmePair) interrupt(n *harness.Node) {
+func (p *tutorialPair) interrupt(n *harness.Node) {
 	p.t.Helper()
 	n.Signal(syscall.SIGINT)
 	n.MustSucceed()
 }
 
 // finish pulls the result of each file's job from n, stops n, and checks that no process is left.
-func (p *readmePair) finish(n *harness.Node, files, ids []string) {
+func (p *tutorialPair) finish(n *harness.Node, files, ids []string) {
 	p.t.Helper()
 	if len(ids) != len(files) {
 		p.t.Fatalf("got %d jobs for %d files", len(ids), len(files))
@@ -123,7 +125,7 @@ func (p *readmePair) finish(n *harness.Node, files, ids []string) {
 }
 
 // processes returns the arguments of the example's live processes, by PID.
-func (p *readmePair) processes() map[int][]string {
+func (p *tutorialPair) processes() map[int][]string {
 	found := map[int][]string{}
 	dir, _ := filepath.EvalSymlinks(p.dir)    // it exists
 	procs, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
@@ -140,7 +142,7 @@ func (p *readmePair) processes() map[int][]string {
 }
 
 // workers returns the names of the worker processes.
-func (p *readmePair) workers() (names []string) {
+func (p *tutorialPair) workers() (names []string) {
 	for _, args := range p.processes() {
 		if slices.Contains(args, "worker") {
 			names = append(names, args[slices.Index(args, "--name")+1])
@@ -149,20 +151,20 @@ func (p *readmePair) workers() (names []string) {
 	return names
 }
 
-func (p *readmePair) fleet(n *harness.Node) (f api.FleetStatus) {
+func (p *tutorialPair) fleet(n *harness.Node) (f api.FleetStatus) {
 	p.t.Helper()
 	harness.Decode(p.t, n.Must(http.StatusOK, "GET", "/v1/fleet", nil), &f)
 	return f
 }
 
 // screen returns what a command prints on a terminal.
-func (p *readmePair) screen(n *harness.Node, args ...string) string {
+func (p *tutorialPair) screen(n *harness.Node, args ...string) string {
 	p.t.Helper()
 	return (&fleetNode{Node: n}).cli(append(args, "-o", "table")...)
 }
 
 // awaitScreen waits until the output of a command matches every pattern.
-func (p *readmePair) awaitScreen(n *harness.Node, line string, patterns ...string) {
+func (p *tutorialPair) awaitScreen(n *harness.Node, line string, patterns ...string) {
 	p.t.Helper()
 	harness.PollSlowly(p.t, harness.UpTimeout, line+" at "+n.Addr, func() string {
 		out := p.screen(n, strings.Fields(line)...)
@@ -175,8 +177,17 @@ func (p *readmePair) awaitScreen(n *harness.Node, line string, patterns ...strin
 	})
 }
 
+// awaitShownOutput waits until the output of a command has the headings that the tutorial shows.
+func (p *tutorialPair) awaitShownOutput(n *harness.Node, line string) {
+	p.t.Helper()
+	shown := harness.ShownOutputs(p.t, tutorialPage)[line]
+	harness.PollSlowly(p.t, harness.UpTimeout, line+" at "+n.Addr, func() string {
+		return harness.CompareHeadings(shown, p.screen(n, strings.Fields(line)...))
+	})
+}
+
 // awaitBusyScreens waits until n shows these numbers of jobs, and the two worker processes with every lane in use.
-func (p *readmePair) awaitBusyScreens(n *harness.Node, open, completed int) {
+func (p *tutorialPair) awaitBusyScreens(n *harness.Node, open, completed int) {
 	p.t.Helper()
 	p.awaitScreen(n, "fleet ls", `^2 running, [1-9]\d* wanted, limit 2 workers`, `(?s) working .* working `)
 	workers := p.workers()
@@ -196,11 +207,11 @@ func (p *readmePair) awaitBusyScreens(n *harness.Node, open, completed int) {
 	p.awaitScreen(n, "status", fmt.Sprintf(`WORKERS\n *%d +%d +%d +0 +0 +2 cores`, open-running, running, completed))
 }
 
-// TestDocs_readmePair runs the README's example of a pair twice on the same data.
-func TestDocs_readmePair(t *testing.T) {
+// TestDocs_tutorialPair runs the tutorial's example of a pair twice on the same data.
+func TestDocs_tutorialPair(t *testing.T) {
 	heavy(t)
 	harness.Need(t, false, "bash", "curl")
-	p := newReadmePair(t)
+	p := newTutorialPair(t)
 	files, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
 	for _, isCached := range []bool{false, true} {
 		a, b := p.startNodes()
@@ -211,17 +222,21 @@ func TestDocs_readmePair(t *testing.T) {
 			}
 			return ""
 		})
+		if !isCached {
+			p.awaitShownOutput(a, "status")
+			p.awaitShownOutput(a, "fleet explain")
+		}
 		p.interrupt(b)
 		p.finish(a, files, ids)
 	}
 }
 
-// TestDocs_readmePairScreens compares the screens of the README's pair with the jobs that were submitted and the
+// TestDocs_tutorialPairScreens compares the screens of the tutorial's pair with the jobs that were submitted and the
 // processes that exist, before and after node a is killed.
-func TestDocs_readmePairScreens(t *testing.T) {
+func TestDocs_tutorialPairScreens(t *testing.T) {
 	heavy(t)
 	harness.Need(t, false, "bash", "curl")
-	p := newReadmePair(t)
+	p := newTutorialPair(t)
 	files, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
 	a, b := p.startNodes()
 	p.enqueue()
