@@ -45,6 +45,7 @@ func TestAlerts(t *testing.T) {
 	st, price := busyStatus(), 0.1
 	st.Fleet.PricePerHour = &price
 	st.FailingSchedules = []api.FailingSchedule{{Name: "nightly"}}
+	st.Stranded = []api.Stranded{{Jobs: 3, Refusal: "VcpuLimitExceeded"}}
 	served := body(t, get(pageServer(t, fixedStatus{status: st}), "GET", "/metrics"))
 	book := readFile(t, "docs/alerts.md")
 	names, rules := alerts(t)
