@@ -9,4 +9,5 @@
 //	guest.go     fake EC2 instances, which run their user data as local processes
 //	poll.go      waiting for a state
 //	files.go     the files of the repository and of a test
+//	manual.go    the outputs that the manual shows
 package harness
