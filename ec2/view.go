@@ -99,6 +99,7 @@ type FleetMachine struct {
 func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	f := Fleet{
 		Kind: s.cfg.Kind, Leader: s.leading, Min: s.cfg.Min, Max: s.cfg.Max, Want: s.lastDecision.Want, Have: s.lastDecision.Have, Boot: s.est.boot,
 		DrainTime: s.cfg.DrainTime(s.est.boot), SeenAt: s.listing.listedAt,
@@ -109,6 +110,7 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 		f.Boot, f.DrainTime = d.Boot, s.cfg.DrainTime(d.Boot)
 	}
 	f.Spent, f.Unpriced = s.spentToday(now)
+
 	f.Paused = s.pauseReason(now)
 	if s.isPausedByOperator() {
 		f.Paused, f.ByOperator = OperatorPause, true
@@ -116,6 +118,7 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 	f.ByFreePlan = f.Paused == freePlanPause
 	f.Blocked = strings.HasPrefix(f.Paused, blockedPrefix)
 	f.Unverified = f.Paused == unverifiedPause
+
 	reports := s.pairWorkers(s.newestLocal(current))
 	for _, m := range s.machines {
 		if !m.mayBeAlive(now) {
@@ -130,6 +133,7 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 		f.Machines = append(f.Machines, x)
 	}
 	f.Kinds, f.MachineSeconds, f.Cost = s.lastDecision.Kinds, s.lastDecision.MachineSeconds, s.programsCost(f.Machines)
+
 	running := map[string]int{} // program jobs, by worker
 	for _, k := range s.programs.backlog {
 		for _, j := range k.Running {
@@ -146,6 +150,7 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 		m.worker.Leases += running[m.ID]
 		f.Machines = append(f.Machines, FleetMachine{Instance: m.Instance, Worker: *m.worker, Phase: m.phase(now), Versions: s.unlistedVersions[m.ID]})
 	}
+
 	slices.SortFunc(f.Machines, func(a, b FleetMachine) int {
 		return cmp.Or(cmp.Compare(a.Slot, b.Slot), a.LaunchedAt.Compare(b.LaunchedAt), cmp.Compare(a.ID, b.ID))
 	})

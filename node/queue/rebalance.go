@@ -121,6 +121,7 @@ func (q *Queue) rebalance(ctx context.Context) error {
 	if blocked {
 		return nil
 	}
+
 	p := q.pair.Peer()
 	if p.LoadFresh && p.Load.IsStale && cores > 0 {
 		return q.takeOverFromStalePeer(ctx, p.Node)
@@ -145,6 +146,7 @@ func (q *Queue) rebalance(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	if p.Session == peersync.SessionDown || !p.LoadFresh || !isWorthStealing(&p.Load) {
 		return nil
 	}
@@ -153,6 +155,7 @@ func (q *Queue) rebalance(ctx context.Context) error {
 	} else {
 		q.rebalanceState.stealAt = now.Add(stepInterval)
 	}
+
 	n, err := q.pair.Steal(ctx, int(max(p.Load.Waiting/2, 1)))
 	if errors.Is(err, peersync.ErrNoPeer) {
 		return nil

@@ -74,6 +74,7 @@ func (q *Queue) applyReports(w jobs.Worker, batch []jobs.Report) *reportBatch {
 	defer q.mu.Unlock()
 	now := q.now()
 	q.recordWorker(now, w)
+
 	for i := range batch {
 		r := &batch[i]
 		a := q.table.Apply(now, w.Key(), r, q.checkpoint)
@@ -81,6 +82,7 @@ func (q *Queue) applyReports(w jobs.Worker, batch []jobs.Report) *reportBatch {
 			out.verdicts[i] = jobs.Lost
 			continue
 		}
+
 		q.meter.iterations.Add(a.Gained)
 		q.verifier.Sample(w.Key(), r, a.From, a.Keep)
 		// The job is queued again.
@@ -90,6 +92,7 @@ func (q *Queue) applyReports(w jobs.Worker, batch []jobs.Report) *reportBatch {
 				q.log.Debug("attempt failed; the job will be retried", "worker", w.Key(), "job", r.ID, "err", r.Err)
 			}
 		}
+
 		if a.Save {
 			out.facts = append(out.facts, store.Fact{
 				ID:         r.ID,

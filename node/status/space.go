@@ -183,6 +183,7 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 	if err != nil {
 		return err
 	}
+
 	in := spaceInput{Usage: r.store.JobTable.Usage(), retention: r.cfg.Retention, isPaired: r.pair.Paired()}
 	in.minRetention, in.obstacle = r.pair.MinRetention()
 	st.HistorySince, st.MinRetentionSecs = api.Instant(start), in.minRetention.Seconds()
@@ -190,6 +191,7 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 	if r.cfg.IsPrivate {
 		return nil
 	}
+
 	in.Space.Free -= max(in.Used-st.StoreBytes, 0) // the next checkpoint extends the file
 	if !start.IsZero() {
 		in.age = st.Now.Sub(start)
@@ -200,6 +202,7 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 	if at := st.LastBackupAt; at != nil {
 		in.backupAge = st.Now.Sub(*at)
 	}
+
 	switch all := st.AllJobs(); {
 	case st.Peer.Session == "down":
 		in.held = PeerName(&st.Peer) + " is down"
@@ -211,6 +214,7 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 		in.held = PeerName(&st.Peer) + " has a longer --retention, or is not in sync"
 		in.remedy = "give the nodes the same --retention and let them sync"
 	}
+
 	r.mu.Lock()
 	in.sizes = r.sizes
 	r.mu.Unlock()
