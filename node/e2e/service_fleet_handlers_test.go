@@ -349,6 +349,16 @@ func (s *photoService) rollOut() {
 	})
 }
 
+// awaitUnheldPhotos waits until every photo is published, except those that the gallery holds.
+func (s *photoService) awaitUnheldPhotos() {
+	s.t.Helper()
+	for photo := range s.want {
+		if _, isHeld := s.held.Load(photo); !isHeld {
+			s.awaitStatus(photo, "published")
+		}
+	}
+}
+
 // checkPhotos waits until every photo is published, and checks that no job has failed or run twice.
 func (s *photoService) checkPhotos() {
 	s.t.Helper()
@@ -370,8 +380,12 @@ func (s *photoService) runThroughFaults() {
 	}
 	respond := s.holdPhotos(3)
 	s.rollOut()
+
+	// A worker does not wait for its lease to be replicated, so a job that is leased just before the kill may run twice.
+	s.awaitUnheldPhotos()
 	s.awaitReplicated()
 	s.a.Kill()
+
 	s.awaitJob(s.upload())
 	respond()
 	s.checkPhotos()
