@@ -29,6 +29,15 @@ func Long(t testing.TB) {
 	}
 }
 
+// Slow skips a test that costs seconds or depends on real time. Unlike with Long, the test also runs
+// under the race detector, at the size of the quick tier.
+func Slow(t testing.TB) {
+	t.Helper()
+	if !isRace {
+		Long(t)
+	}
+}
+
 // IsSoak reports whether the long tier runs at soak size.
 func IsSoak() bool {
 	return IsLong() && os.Getenv("WORKMANAGER_E2E_LONG") == "soak"
