@@ -14,6 +14,7 @@
 //	addr.go      ReserveAddr
 //	buffer.go    a buffer that is safe for concurrent use
 //	check.go     Check and Must, for unexpected errors
+//	env.go       hides the user's settings and locale from the importing tests
 //	gc.go        makes the importing tests collect garbage as seldom as a node does
 //	queue.go     enqueues, leases and reports hash jobs
 //	race.go      whether the race detector is on

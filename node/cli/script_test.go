@@ -30,11 +30,6 @@ var update = flag.Bool("update", false, "write what came out into the golden fil
 
 func TestMain(m *testing.M) {
 	if name := filepath.Base(os.Args[0]); name != "workmanager" && name != "terminal" { // else this is a program that a test runs
-		for _, v := range os.Environ() { // of whoever runs the tests
-			if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, term.EnvPrefix) && !strings.HasPrefix(name, testPrefix) {
-				os.Unsetenv(name)
-			}
-		}
 		os.Setenv("AWS_EC2_METADATA_DISABLED", "true") // on an instance, too, no test asks there
 		os.Setenv("GORACE", "atexit_sleep_ms=0")       // a program built with -race would sleep for a second at its end
 		os.Setenv("XDG_STATE_HOME", os.DevNull)        // the private runs of whoever runs the tests would change hints
