@@ -46,6 +46,7 @@ func startPerl(ctx context.Context, cfg Config, quote func(string) string) (*per
 		return nil, errors.New("perl is not on the PATH; install it, or use a placeholder of --plus, such as {%suffix} or {/old/new}")
 	}
 	p := &perlProcess{cmd: exec.CommandContext(ctx, path, "-e", perlProgram), quote: quote}
+	p.cmd.Env = append([]string{"PERL_BADLANG=0"}, os.Environ()...) // no warning if the locale is not installed
 	p.cmd.Stdout = cfg.Stdout
 	p.cmd.Stderr = cfg.Stderr
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // signals from the terminal are for the run to handle

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/run"
 	"workmanager/node/run/input"
 )
@@ -38,6 +39,20 @@ func TestPerlProgram_compilesWithoutWarnings(t *testing.T) {
 	needPerl(t)
 	if out, err := exec.Command("perl", "-c", "perl.pl").CombinedOutput(); err != nil || string(out) != "perl.pl syntax OK\n" {
 		t.Errorf("%v: %s", err, out)
+	}
+}
+
+func TestPerlProcess_isSilentAboutAMissingLocale(t *testing.T) {
+	needPerl(t)
+	t.Setenv("LANG", "xx_XX.UTF-8")
+	var stderr jobstest.Buffer
+	p, err := startPerl(t.Context(), Config{Stderr: &stderr}, nil)
+	jobstest.Check(t, err)
+
+	_, err = p.call(1, "filter", "1")
+	p.close()
+	if err != nil || stderr.String() != "" {
+		t.Errorf("got %v, and on stderr: %s", err, &stderr)
 	}
 }
 
