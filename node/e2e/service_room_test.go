@@ -212,10 +212,19 @@ func TestDisk_warningPrecedesRefusalAndItsAdviceWorks(t *testing.T) {
 		"--max-content-bytes": restart("--max-content-bytes", "56MiB"),
 		"enlarge":             func(p *smallPair) { p.remount("size=128m,nr_inodes=2000", "a", "b") },
 	}
+
+	_, runbook, _ := strings.Cut(harness.ReadText(t, harness.RepoPath("web/docs/alerts.md")), "## WorkmanagerHistoryOutgrowsDisk\n")
+	runbook, _, _ = strings.Cut(runbook, "\n## ")
+
 	for limit, load := range map[string]struct {
 		role        string
 		size, count int
-	}{"share": {"client", 600_000, 1}, "files": {"operator", 2_000_000, 1}, "inodes": {"operator", 5000, 10}} {
+		firstAdvice string
+	}{
+		"share":  {"client", 600_000, 1, "--max-content-bytes"},
+		"files":  {"operator", 2_000_000, 1, "--max-content-bytes"},
+		"inodes": {"operator", 5000, 10, "enlarge"},
+	} {
 		for advice, follow := range remedies {
 			if limit == "inodes" && advice == "--max-content-bytes" {
 				continue
@@ -230,7 +239,17 @@ func TestDisk_warningPrecedesRefusalAndItsAdviceWorks(t *testing.T) {
 				for p.status(p.a).SpaceWarning == nil || p.status(p.b).SpaceWarning == nil {
 					p.run(load.role, sizes...)
 				}
-				p.awaitAdvice("--purge") // alerts.md lists the other remedies
+
+				// A warning names two remedies, and the manual has the others.
+				if advice == "--purge" || advice == load.firstAdvice {
+					p.awaitAdvice(advice)
+				} else {
+					p.awaitAdvice(load.firstAdvice)
+					if !strings.Contains(runbook, advice) {
+						t.Errorf("neither the warning nor its section of alerts.md advises %s", advice)
+					}
+				}
+
 				follow(p)
 				p.awaitHealthy()
 				p.run(load.role, sizes...)

@@ -339,9 +339,12 @@ func testResume(t *testing.T, m *testbed) {
 		m.run(t, 1, cfg, "sh", "-c", "printf '%s ' {} >>log; cat {}/sub/f")
 		overwrite(t, "y/sub/f", "2")
 		m.run(t, 1, cfg, "sh", "-c", "printf '%s ' {} >>log; cat {}/sub/f")
-		// At a node, c must first be reopened, so it does not wait for its turn.
-		if log := string(jobstest.Must(os.ReadFile("log"))); log != "x y c y c " && log != "x y c c y " {
-			t.Errorf("the jobs ran as %q, want all three, and then y and c", log)
+		orders := []string{"x y c y c "}
+		if m.client != nil { // at a node, c must first be reopened, so it does not wait for its turn
+			orders = append(orders, "x y c c y ")
+		}
+		if log := string(jobstest.Must(os.ReadFile("log"))); !slices.Contains(orders, log) {
+			t.Errorf("the jobs ran as %q, want one of %q", log, orders)
 		}
 		expectFile(t, "y/copy", "2")
 	})

@@ -191,10 +191,12 @@ func TestBatch(t *testing.T) {
 		defer s.Close()
 		c := &client.Client{URLs: []string{s.URL}}
 		defer c.Close()
+		var errs []error
 		for _, err := range c.Batch(t.Context(), submissions(3), jobs.AckDefault) {
-			if jobs.CodeOf(err) != jobs.CodeUnsupported {
-				t.Errorf("err = %v, want unsupported", err)
-			}
+			errs = append(errs, err)
+		}
+		if len(errs) != 1 || jobs.CodeOf(errs[0]) != jobs.CodeUnsupported {
+			t.Errorf("errors = %v, want one, unsupported", errs)
 		}
 	})
 
