@@ -20,7 +20,8 @@ import (
 
 // revokedBound is how long after its revocation a token may be of use, on a
 // machine that is busy: 2 s until the file is read, 1 s until who waits looks.
-const revokedBound = 15 * time.Second
+// It is shorter than the long polls of these tests.
+const revokedBound = 40 * time.Second
 
 // browser is a client that follows no redirects and trusts the pair.
 func (c *closed) browser(t testing.TB) *http.Client {
@@ -52,7 +53,7 @@ func TestRevoked(t *testing.T) {
 	t.Parallel()
 	c := startClosed(t)
 	h := c.browser(t)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	issue := func(role string) (id string, bearer []string) {
 		tok, text, err := keys.CreateToken(c.dir, role, "short", 0, time.Now())

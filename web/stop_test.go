@@ -3,6 +3,8 @@ package web_test
 import (
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // pouring is a body without an end; began is closed when some of it was taken.
@@ -21,6 +23,7 @@ func (e *pouring) Read(p []byte) (int, error) {
 // TestStop_a_body_on_its_way_is_answered: who sends while the node stops is told
 // so, and does not find the connection reset.
 func TestStop_a_body_on_its_way_is_answered(t *testing.T) {
+	tier.Slow(t) // net/http resets the socket half a second after the response
 	t.Parallel()
 	for i := range 30 {
 		f := &fake{}

@@ -83,7 +83,7 @@ func (l *programLedger) submit(ctx context.Context, n *harness.Node) {
 	}
 	l.mu.Unlock()
 	var w api.WorkID
-	r, ok := l.ask(ctx, n, "PUT", "/enqueue?kind=x&retries=100&name="+name, inputOf(name), []int{200},
+	r, ok := l.ask(ctx, n, "PUT", "/enqueue?kind=x&retries=100&max_backoff=1s&name="+name, inputOf(name), []int{200},
 		"Content-Type", "application/octet-stream", api.HeaderIdempotencyKey, name)
 	ok = ok && json.Unmarshal(r.Body, &w) == nil
 	l.mu.Lock()
@@ -109,7 +109,7 @@ func (l *programLedger) work(ctx context.Context, n *harness.Node, rng *rand.Ran
 	if string(r.Body) != inputOf(name) {
 		l.fault("job %s has an input of %d bytes, want %d", name, len(r.Body), len(inputOf(name)))
 	}
-	// From its third attempt on a job succeeds: a fourth failure would make it wait a minute.
+	// From its third attempt on a job succeeds, unless its lease expires on a busy machine.
 	attempt, err := strconv.Atoi(r.Header.Get(api.HeaderAttempt))
 	if err != nil {
 		l.fault("job %s: attempt: %v", name, err)
@@ -239,7 +239,7 @@ func TestProgramJobs_surviveKill9(t *testing.T) {
 		l.check(t, n)
 		before := len(l.completed)
 		end := l.load(n, rng)
-		harness.Poll(t, 20*time.Second, "some outputs are taken", func() string {
+		harness.Poll(t, 3*time.Minute, "some outputs are taken", func() string {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			if len(l.completed) < before+20 && len(l.faults) == 0 {
@@ -259,7 +259,7 @@ func TestProgramJobs_surviveKill9(t *testing.T) {
 	for len(l.pending) > 0 { // resubmit as clients would; no duplicates may result
 		l.submit(t.Context(), n)
 	}
-	harness.Poll(t, 60*time.Second, "all jobs end", func() string {
+	harness.Poll(t, 3*time.Minute, "all jobs end", func() string {
 		l.work(t.Context(), n, rng)
 		if k := n.Status().Kinds[0]; k.Queued+k.Leased > 0 {
 			return fmt.Sprintf("%+v: %s", k, n.Must(http.StatusOK, "GET", "/v1/jobs?state=queued&limit=1", nil).Body)

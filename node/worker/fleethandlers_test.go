@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	hashworker "workmanager/jobs/worker"
+	"workmanager/node"
 	"workmanager/node/fleet"
 	"workmanager/node/keys"
 	"workmanager/web/api"
@@ -35,7 +36,7 @@ type testFleet struct {
 
 // startFleet starts the worker, which is also given the nodes in others.
 func startFleet(t *testing.T, others ...string) *testFleet {
-	c, made := startNodeWith(t, fleet.Config{Kind: fleet.Process, MaxWorkers: fleet.Nothing, Runs: jobs.RunsHandlers})
+	c, made := startNodeWith(t, node.Parts{}, fleet.Config{Kind: fleet.Process, MaxWorkers: fleet.Nothing, Runs: jobs.RunsHandlers})
 	f := &testFleet{t: t, client: c, operator: &client.Client{URLs: c.URLs, CAFile: c.CAFile, Token: made.Tokens["operator"]}}
 	t.Cleanup(f.operator.Close)
 	k, err := keys.Open(keys.Files{Dir: made.Folders["a"]}, time.Now, slog.New(slog.DiscardHandler))
@@ -49,7 +50,7 @@ func startFleet(t *testing.T, others ...string) *testFleet {
 	t.Cleanup(cl.Close)
 	startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
 		h := newFleetHandlers(cfg, cl, new(activity))
-		h.interval, h.timing = 20*time.Millisecond, quickTiming
+		h.interval, h.timing = 20*time.Millisecond, patientTiming
 		h.run(ctx, ctx)
 		return nil
 	})

@@ -22,14 +22,19 @@ import (
 	"workmanager/web/client"
 )
 
-var quickTiming = handler.Timing{Grace: 200 * time.Millisecond, StartLimit: time.Minute, Pause: time.Millisecond}
+var (
+	// patientTiming never kills a process that is about to exit, which would hide its exit status.
+	patientTiming = handler.Timing{Grace: time.Minute, StartLimit: time.Minute, Pause: time.Millisecond}
+	// quickTiming is for tests that wait for a kill.
+	quickTiming = handler.Timing{Grace: 200 * time.Millisecond, StartLimit: time.Minute, Pause: time.Millisecond}
+)
 
 func startHandlers(t *testing.T, c *client.Client, slots int, h Handlers) *testWorker {
 	if h.Command == nil {
 		h.Command = []string{os.Args[0], fakeArgument}
 	}
 	if h.timing.Grace == 0 {
-		h.timing = quickTiming
+		h.timing = patientTiming
 	}
 	return startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
 		cfg.Cores = slots
@@ -202,8 +207,8 @@ func TestHandlers_crashOrMalformedFrameFailsOnlyItsJob(t *testing.T) {
 
 func TestHandlers_timeoutEndsTheHandlerAndItsChildren(t *testing.T) {
 	t.Parallel()
-	c := startNode(t)
-	startHandlers(t, c, 1, Handlers{})
+	c := startNodeWithStoppedClock(t)
+	startHandlers(t, c, 1, Handlers{timing: quickTiming})
 	for _, action := range []string{"hang", "deaf"} {
 		pid, child := pidOf(t, c, "pid"), pidOf(t, c, "daemon")
 		task := fakeJob(action)
@@ -218,8 +223,8 @@ func TestHandlers_timeoutEndsTheHandlerAndItsChildren(t *testing.T) {
 }
 
 func TestHandlers_processThatObeysACancelIsKept(t *testing.T) {
-	c := startNode(t)
-	startHandlers(t, c, 1, Handlers{timing: handler.Timing{Grace: time.Minute, StartLimit: time.Minute}})
+	c := startNodeWithStoppedClock(t)
+	startHandlers(t, c, 1, Handlers{})
 	pid := pidOf(t, c, "pid")
 	task := fakeJob("obey")
 	task.Needs.Timeout = time.Millisecond
@@ -230,8 +235,8 @@ func TestHandlers_processThatObeysACancelIsKept(t *testing.T) {
 
 func TestHandlers_jobThatNeverBeginsIsReleased(t *testing.T) {
 	t.Parallel()
-	c := startNode(t)
-	startHandlers(t, c, 1, Handlers{Command: []string{os.Args[0], fakeArgument, reportsBeginArgument}})
+	c := startNodeWithStoppedClock(t)
+	startHandlers(t, c, 1, Handlers{Command: []string{os.Args[0], fakeArgument, reportsBeginArgument}, timing: quickTiming})
 	g := newGate(t)
 	task := g.job()
 	task.Needs.Timeout = time.Millisecond
@@ -302,7 +307,7 @@ func TestHandlers_maxRSSReplacesAProcessBehindAWrapper(t *testing.T) {
 func TestHandlers_renewalsCarryProgressLogAndCancellation(t *testing.T) {
 	t.Parallel()
 	c := startNode(t)
-	startHandlers(t, c, 2, Handlers{})
+	startHandlers(t, c, 2, Handlers{timing: quickTiming})
 	watched, cancelled := newGate(t), newGate(t)
 	id, cancelledID := submit(t, c, watched.job()), submit(t, c, cancelled.job())
 	cancelled.awaitRuns(t, 1)
@@ -333,7 +338,7 @@ func TestHandlers_renewalsCarryProgressLogAndCancellation(t *testing.T) {
 func TestHandlers_shutdownReleasesRunningJobs(t *testing.T) {
 	t.Parallel()
 	c := startNode(t)
-	w := startHandlers(t, c, 1, Handlers{})
+	w := startHandlers(t, c, 1, Handlers{timing: quickTiming})
 	g := newGate(t)
 	id := submit(t, c, g.job())
 	g.awaitRuns(t, 1)
@@ -361,7 +366,7 @@ func TestHandlers_failedStartNamesItsCause(t *testing.T) {
 		say(strings.Replace(hello, `"a"`, "", 1)):      "it names no kinds",
 		say(strings.Replace(hello, `"a"`, `"a,b"`, 1)): `"a,b" contains ','`,
 	} {
-		h := Handlers{Command: []string{"sh", "-c", script}, timing: quickTiming}
+		h := Handlers{Command: []string{"sh", "-c", script}, timing: patientTiming}
 		if strings.Contains(script, "sleep") {
 			h.timing.StartLimit = time.Millisecond
 		}

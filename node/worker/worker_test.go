@@ -30,18 +30,25 @@ import (
 // startNode runs a node that requires tokens, and returns a client of it.
 func startNode(t *testing.T) *client.Client {
 	t.Helper()
-	c, _ := startNodeWith(t, node.Fleet{})
+	c, _ := startNodeWith(t, node.Parts{}, node.Fleet{})
 	return c
 }
 
-func startNodeWith(t *testing.T, fleet node.Fleet) (*client.Client, keys.Made) {
+// startNodeWithStoppedClock starts a node that expires no lease, however late the worker reports a timeout.
+func startNodeWithStoppedClock(t *testing.T) *client.Client {
+	t.Helper()
+	c, _ := startNodeWith(t, node.Parts{Now: sync.OnceValue(time.Now)}, node.Fleet{})
+	return c
+}
+
+func startNodeWith(t *testing.T, parts node.Parts, fleet node.Fleet) (*client.Client, keys.Made) {
 	t.Helper()
 	keyDir := filepath.Join(t.TempDir(), "keys")
 	made, err := keys.Init(keyDir, []keys.Host{{Node: "a", Hosts: []string{"127.0.0.1"}}}, 90*24*time.Hour, time.Now(), func(keys.Made) string { return "" })
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := nodetest.Start(t, node.Parts{}, func(cfg *node.Config) { cfg.Keys.Dir, cfg.Fleet = made.Folders["a"], fleet })
+	n := nodetest.Start(t, parts, func(cfg *node.Config) { cfg.Keys.Dir, cfg.Fleet = made.Folders["a"], fleet })
 	c := &client.Client{URLs: []string{fmt.Sprint("https://", n.Addr())}, Token: made.Tokens["client"], CAFile: filepath.Join(keyDir, "ca.crt")}
 	t.Cleanup(c.Close)
 	return c, made
@@ -119,7 +126,7 @@ func TestWork_fixedCommandTakesOnlyTheInput(t *testing.T) {
 
 func TestWork_clientCommands(t *testing.T) {
 	t.Setenv("SECRET", "of the worker")
-	c := startNode(t)
+	c := startNodeWithStoppedClock(t)
 	startWorker(t, func(ctx context.Context, cfg hashworker.Config) error { return Work(ctx, cfg, c, []Kind{{}}) })
 	for _, test := range []struct {
 		name                   string

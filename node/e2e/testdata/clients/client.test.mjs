@@ -47,7 +47,8 @@ test("one slot runs jobs in order, although waiting jobs are released during a l
   assert.deepEqual(started, jobs.map((job) => job.id));
 });
 
-describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () => {
+// With all tests at once, a busy machine delays responses until the client takes the node for frozen.
+describe("the JavaScript client", { concurrency: 4, timeout: 480_000 }, () => {
   test("errors and warnings omit the password of a URL", async (t) => {
     const isClean = (error) => !inspect(error).includes("s3cret");
     for (const nodes of ["ftp://ann:s3cret@localhost", "http://ann:s3cret@", "ann:s3cret/x@localhost"]) {
@@ -79,7 +80,7 @@ describe("the JavaScript client", { concurrency: true, timeout: 120_000 }, () =>
     const intercept = (request, response) => request.body.length === 100_000 && ++uploads === 1 && response.writeHead(204).end();
     const { queue } = await startProxy(t, { intercept });
     const stopWorker = startWorker(t, queue, { upload204: () => Buffer.alloc(100_000) });
-    const job = await direct.wait(await direct.submit("upload204"), { timeout: 10 });
+    const job = await direct.wait(await direct.submit("upload204"));
     await stopWorker(); // before the proxy, which may still have the response to the upload
     assert.deepEqual([job.output_bytes, job.attempts, uploads], [100_000, 1, 2]);
   });

@@ -49,11 +49,12 @@ type Config struct {
 // the node in-process, and is called the hosting process. Others use a Unix socket. A "host" is a machine; those that
 // share the state directory take turns owning it. Node is safe for concurrent use.
 type Node struct {
-	cfg        Config
-	closing    context.Context // done once Close is called
-	cancel     context.CancelFunc
-	background sync.WaitGroup
-	pending    atomic.Int64 // requests waiting for a response
+	cfg          Config
+	expireBudget time.Duration
+	closing      context.Context // done once Close is called
+	cancel       context.CancelFunc
+	background   sync.WaitGroup
+	pending      atomic.Int64 // requests waiting for a response
 
 	mu          sync.Mutex // guards the rest; held while the node starts or stops
 	owner       *owner     // this machine's claim on the directory, renewed by heartbeats
@@ -73,7 +74,7 @@ type hostedNode struct {
 
 // New returns a Node. The directory is not touched before the first use.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, owner: &owner{
+	n := &Node{cfg: cfg, expireBudget: expireBudget, owner: &owner{
 		dir: filepath.Join(cfg.Dir, ownersName), self: ownRecord(), interval: heartbeatInterval, onLost: cfg.Lost, watched: map[record]*observation{},
 	}}
 	n.closing, n.cancel = context.WithCancel(context.Background())
@@ -244,7 +245,7 @@ func (n *Node) host() error {
 		return err
 	}
 	markOpened(n.cfg.Dir, hadChanges)
-	started.Shrink(expireBudget) // a private node usually exits long before its periodic cleanup would run
+	started.Shrink(n.expireBudget) // a private node usually exits long before its periodic cleanup would run
 	ctx, stop := context.WithCancel(context.Background())
 	h := &hostedNode{stop: stop, ended: make(chan struct{})}
 	go func() { // Suspend waits for h.ended

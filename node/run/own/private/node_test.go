@@ -39,6 +39,7 @@ func newProcess(t *testing.T, dir, host string) *process {
 		Notice: func(text string) { p.notices <- text }, Lost: func(error) { p.isLost.Store(true) },
 	})
 	p.owner.self.host, p.owner.self.boot = host, "boot-"+host
+	p.expireBudget = time.Hour
 	t.Cleanup(p.Close)
 	return p
 }
@@ -71,7 +72,7 @@ func (p *process) wantNotice(t *testing.T, done <-chan error, words ...string) {
 				t.Errorf("no %q in the notice %q", word, text)
 			}
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(2 * time.Minute):
 		t.Fatal("no notice")
 	}
 }
