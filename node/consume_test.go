@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"workmanager/jobs"
 )
@@ -12,51 +13,53 @@ import (
 // request gets the same results after the first node has died, and concurrent requests agree.
 func TestPull_repeatedKeyReturnsTheSameResults(t *testing.T) {
 	t.Parallel()
-	d := newNodePair(t, false, nil)
-	fill := func() {
-		for _, s := range []*testNode{d.a, d.b} {
-			d.enqueue(s, 40, 1, jobs.AckDefault) // completed on arrival
+	synctest.Test(t, func(t *testing.T) {
+		d := newNodePair(t, false, nil)
+		fill := func() {
+			for _, s := range []*testNode{d.a, d.b} {
+				d.enqueue(s, 40, 1, jobs.AckDefault) // completed on arrival
+			}
 		}
-	}
-	for round := range 20 {
-		fill()
-		key := fmt.Sprint("at-once-", round)
-		var got [2][]jobs.Result
-		var both sync.WaitGroup
-		for i, s := range []*testNode{d.a, d.b} {
-			both.Go(func() {
-				h, err := s.queue.HandOut(t.Context(), 50, key)
-				if err != nil {
-					t.Error(err)
-					return
-				}
-				got[i] = h.Results
-				h.Settle(true)
-			})
+		for round := range 20 {
+			fill()
+			key := fmt.Sprint("at-once-", round)
+			var got [2][]jobs.Result
+			var both sync.WaitGroup
+			for i, s := range []*testNode{d.a, d.b} {
+				both.Go(func() {
+					h, err := s.queue.HandOut(t.Context(), 50, key)
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					got[i] = h.Results
+					h.Settle(true)
+				})
+			}
+			both.Wait()
+			if !sameResults(got[0], got[1]) || len(got[0]) == 0 {
+				t.Errorf("%s: %d results at a, %d at b, want the same", key, len(got[0]), len(got[1]))
+			}
 		}
-		both.Wait()
-		if !sameResults(got[0], got[1]) || len(got[0]) == 0 {
-			t.Errorf("%s: %d results at a, %d at b, want the same", key, len(got[0]), len(got[1]))
-		}
-	}
 
-	d.drain()
-	fill()
-	d.synced()
-	for i, victim := range []*testNode{d.a, d.b} {
-		other := []*testNode{d.b, d.a}[i]
-		key := fmt.Sprint("dies-", i)
-		h, err := victim.queue.HandOut(t.Context(), 30, key)
-		if err != nil || len(h.Results) != 30 || !h.Durability.Both {
-			t.Fatalf("HandOut(30) = %d, %+v, %v, want 30 that are on both disks", len(h.Results), h.Durability, err)
-		}
-		victim.kill()
-		again, dur, err := other.queue.Consume(t.Context(), 30, key)
-		if err != nil || !sameResults(h.Results, again) || dur.Both {
-			t.Errorf("the key at the other node = %d, %+v, %v, want the same 30, local", len(again), dur, err)
-		}
-		h.Settle(false)
-		victim.start()
+		d.drain()
+		fill()
 		d.synced()
-	}
+		for i, victim := range []*testNode{d.a, d.b} {
+			other := []*testNode{d.b, d.a}[i]
+			key := fmt.Sprint("dies-", i)
+			h, err := victim.queue.HandOut(t.Context(), 30, key)
+			if err != nil || len(h.Results) != 30 || !h.Durability.Both {
+				t.Fatalf("HandOut(30) = %d, %+v, %v, want 30 that are on both disks", len(h.Results), h.Durability, err)
+			}
+			victim.kill()
+			again, dur, err := other.queue.Consume(t.Context(), 30, key)
+			if err != nil || !sameResults(h.Results, again) || dur.Both {
+				t.Errorf("the key at the other node = %d, %+v, %v, want the same 30, local", len(again), dur, err)
+			}
+			h.Settle(false)
+			victim.start()
+			d.synced()
+		}
+	})
 }

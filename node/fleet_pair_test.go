@@ -56,7 +56,7 @@ func callAs(t *testing.T, s *testNode, instance string) (leases int, o jobs.Orde
 
 func newFleetPair(t *testing.T) *nodePair {
 	t.Helper()
-	d := newNodePair(t, false, func(a, b *Config) {
+	d := newLoopbackPair(t, false, func(a, b *Config) {
 		for _, c := range []*Config{a, b} {
 			c.Cluster, c.Workers = "test", -1
 			c.Fleet = fleet.Config{Kind: fleet.EC2, MaxWorkers: 3, Types: []string{"c7a.large"}}

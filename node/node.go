@@ -24,6 +24,7 @@ import (
 	"workmanager/node/status"
 	"workmanager/node/tasks"
 	peersync "workmanager/sync"
+	"workmanager/sync/gossip"
 	"workmanager/web"
 	"workmanager/web/auth"
 )
@@ -47,6 +48,7 @@ type Parts struct {
 
 	cloud         func(Config) fleet.Cloud                                       // for tests: replaces the fleet's cloud
 	dial          func(ctx context.Context, addr, node string) (net.Conn, error) // for tests: replaces the network to the peer
+	gossip        gossip.Transport                                               // for tests: see sync.Config
 	statDisk      func(dir string) (disk.Space, error)                           // for tests: see store.Options
 	beforeFeedRow func()                                                         // for tests: see store.Options
 	protocol      int                                                            // for tests: see sync.Config

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/ec2/ec2test"
@@ -21,7 +22,7 @@ import (
 	"workmanager/node/fleet"
 )
 
-// nodePair is two real nodes in this process, on loopback ports, and their log.
+// nodePair is two real nodes in this process.
 type nodePair struct {
 	t    *testing.T
 	mute bool
@@ -33,17 +34,30 @@ type nodePair struct {
 // testNode is one node of the pair.
 type testNode struct {
 	*Node
-	t      *testing.T
-	cfg    Config
-	cloud  func(Config) fleet.Cloud // nil: the fleet's own, if it has one
-	skew   atomic.Int64             // of its clock, a time.Duration
-	cancel context.CancelFunc
-	ended  chan error // nil while the node is stopped
+	t       *testing.T
+	cfg     Config
+	network *virtualNetwork          // nil: loopback
+	cloud   func(Config) fleet.Cloud // nil: the fleet's own, if it has one
+	skew    atomic.Int64             // of its clock, a time.Duration
+	cancel  context.CancelFunc
+	ended   chan error // nil while the node is stopped
 }
 
 // newNodePair starts two nodes without workers, with settings that change may alter, and
-// waits until both are in sync.
+// waits until both are in sync. It must be called in a synctest bubble.
 func newNodePair(t *testing.T, mute bool, change func(a, b *Config)) *nodePair {
+	t.Helper()
+	return startPair(t, newVirtualNetwork(t), mute, change)
+}
+
+// newLoopbackPair is like newNodePair, with sockets and in real time. On a busy machine its nodes
+// may lose each other at any moment.
+func newLoopbackPair(t *testing.T, mute bool, change func(a, b *Config)) *nodePair {
+	t.Helper()
+	return startPair(t, nil, mute, change)
+}
+
+func startPair(t *testing.T, network *virtualNetwork, mute bool, change func(a, b *Config)) *nodePair {
 	t.Helper()
 	cfg := func(name string) Config {
 		c := Default()
@@ -51,7 +65,9 @@ func newNodePair(t *testing.T, mute bool, change func(a, b *Config)) *nodePair {
 		c.GossipMuted, c.AuditRate = mute, 0 // the workers of these tests compute nothing
 		return c
 	}
-	d := &nodePair{t: t, mute: mute, a: &testNode{t: t, cfg: cfg("a")}, b: &testNode{t: t, cfg: cfg("b")}}
+	d := &nodePair{t: t, mute: mute}
+	d.a = &testNode{t: t, cfg: cfg("a"), network: network}
+	d.b = &testNode{t: t, cfg: cfg("b"), network: network}
 	if change != nil {
 		change(&d.a.cfg, &d.b.cfg)
 	}
@@ -67,6 +83,13 @@ func newNodePair(t *testing.T, mute bool, change func(a, b *Config)) *nodePair {
 	return d
 }
 
+// runOnPair runs f as a subtest, on a new pair in virtual time.
+func runOnPair(t *testing.T, name string, mute bool, f func(*testing.T, *nodePair)) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { f(t, newNodePair(t, mute, nil)) })
+	})
+}
+
 // start creates and runs the node. The addresses survive restarts.
 func (s *testNode) start() {
 	s.t.Helper()
@@ -76,14 +99,28 @@ func (s *testNode) start() {
 	}
 	now := func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) }
 	dbtest.Init(s.t, s.cfg.DataDir)
-	n, err := New(s.cfg, Parts{Now: now, StoreDSN: "&_pragma=synchronous(OFF)", Log: log, cloud: s.cloud})
+
+	newNode := New
+	if s.network != nil {
+		newNode = s.network.newNode
+	}
+	n, err := newNode(s.cfg, Parts{Now: now, StoreDSN: "&_pragma=synchronous(OFF)", Log: log, cloud: s.cloud})
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.Node = n
+
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel, s.ended = cancel, make(chan error, 1)
 	go func() { s.ended <- n.Run(ctx) }()
+}
+
+// httpClient returns a client that reaches the node.
+func (s *testNode) httpClient() *http.Client {
+	if s.network == nil {
+		return http.DefaultClient
+	}
+	return s.network.client
 }
 
 // stop shuts the node down.
@@ -215,41 +252,6 @@ func eachGossip(t *testing.T, f func(t *testing.T, mute bool)) {
 	}
 }
 
-// cancelAll cancels all open jobs at both nodes.
-func (d *nodePair) cancelAll() {
-	d.t.Helper()
-	d.until("nothing open", func() bool {
-		open := 0
-		for _, s := range []*testNode{d.a, d.b} {
-			list, err := s.queue.Jobs(d.t.Context(), jobs.ListQuery{Limit: 100})
-			if err != nil {
-				d.t.Fatal(err)
-			}
-			var ids []jobs.ID
-			for more := true; more; {
-				for _, v := range list.Jobs {
-					if !v.Ended() {
-						ids = append(ids, v.ID)
-					}
-				}
-				if more = list.More; more {
-					if list, err = s.queue.Jobs(d.t.Context(), jobs.ListQuery{Limit: 100, After: list.Cursor}); err != nil {
-						d.t.Fatal(err)
-					}
-				}
-			}
-			open += len(ids)
-			if len(ids) == 0 {
-				continue
-			}
-			if _, err := s.queue.Cancel(d.t.Context(), ids, false, jobs.AckDefault); err != nil {
-				d.t.Fatal(err)
-			}
-		}
-		return open == 0
-	})
-}
-
 // drain pulls all results.
 func (d *nodePair) drain() {
 	d.t.Helper()
@@ -310,7 +312,7 @@ func (d *nodePair) call(s *testNode, method, target, key, body string) (map[stri
 		req.Header.Set("Idempotency-Key", key)
 	}
 	req.Header.Set("Content-Type", "application/octet-stream")
-	res, err := http.DefaultClient.Do(req)
+	res, err := s.httpClient().Do(req)
 	if err != nil {
 		d.t.Error(err)
 		return nil, &http.Response{}

@@ -115,7 +115,7 @@ func TestPair_over_TLS(t *testing.T) {
 	if _, err := keys.Init(dir, []keys.Host{{Node: "a"}, {Node: "b"}}, keys.NodeTTL, time.Now(), func(keys.Made) string { return "" }); err != nil {
 		t.Fatal(err)
 	}
-	d := newNodePair(t, false, func(a, b *Config) {
+	d := newLoopbackPair(t, false, func(a, b *Config) {
 		a.Keys, b.Keys = keys.Files{Dir: filepath.Join(dir, "a")}, keys.Files{Dir: filepath.Join(dir, "b")}
 	})
 	if st := d.a.pair.Peer(); st.Node != "b" {

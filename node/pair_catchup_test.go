@@ -11,7 +11,7 @@ import (
 // While an empty node copies the peer's rows, neither node reports that stopping is safe.
 func TestStatus_notSafeToStopWhileAnEmptyNodeCatchesUp(t *testing.T) {
 	t.Parallel()
-	d := newNodePair(t, false, nil)
+	d := newLoopbackPair(t, false, nil)
 	const batch = 1000
 	many := int64(tier.Of(3, 20) * batch)
 	for range many / batch {
@@ -49,7 +49,7 @@ func TestStatus_notSafeToStopWhileAnEmptyNodeCatchesUp(t *testing.T) {
 
 func TestReadyz_syncFailsUntilAnEmptyNodeHasEveryJob(t *testing.T) {
 	t.Parallel()
-	d := newNodePair(t, false, nil)
+	d := newLoopbackPair(t, false, nil)
 	const many = 2000
 	d.enqueue(d.a, many/2, 1<<40, jobs.AckLocal)
 	d.enqueue(d.a, many/2, 1<<40, jobs.AckLocal)

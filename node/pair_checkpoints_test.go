@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -62,7 +63,7 @@ func (d *nodePair) leaseOne(s *testNode) (l jobs.Lease) {
 func TestPair_checkpointsSurviveTakeover(t *testing.T) {
 	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {
-		d := newNodePair(t, mute, func(a, b *Config) {
+		d := newLoopbackPair(t, mute, func(a, b *Config) {
 			a.CheckpointInterval, b.CheckpointInterval = 100*time.Millisecond, 100*time.Millisecond
 		})
 		const iterations, keep = 6001, 5
@@ -157,56 +158,58 @@ func TestPair_checkpointsSurviveTakeover(t *testing.T) {
 // A longer job over the same data resumes from a shorter job's result at either node, unless the
 // shorter job was purged.
 func TestCache_longerJobResumesFromAShorterOne(t *testing.T) {
-	d := newNodePair(t, true, nil)
-	const short, long = 20_000, 30_000
-	first := jobstest.Fresh(d.t, short, 0)
-	if _, err := d.a.queue.Enqueue(t.Context(), []jobs.Job{first}, jobs.AckDefault); err != nil {
-		t.Fatal(err)
-	}
-	d.complete(d.a, 1)
-	d.until("the result at the peer", func() bool { return d.onDisk(d.b, first.ID, jobs.Completed) })
-	again := func(s *testNode, iterations uint64, keep int) jobs.Job {
-		j := jobstest.Fresh(d.t, iterations, 0)
-		j.V1 = first.V1
-		j, _ = j.Keeping(keep)
-		if _, err := s.queue.Enqueue(t.Context(), []jobs.Job{j}, jobs.AckDefault); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		d := newNodePair(t, true, nil)
+		const short, long = 20_000, 30_000
+		first := jobstest.Fresh(d.t, short, 0)
+		if _, err := d.a.queue.Enqueue(t.Context(), []jobs.Job{first}, jobs.AckDefault); err != nil {
 			t.Fatal(err)
 		}
-		return j
-	}
-	for i, s := range []*testNode{d.a, d.b} {
-		j := again(s, long+uint64(i), 0)
-		l := d.leaseOne(s)
-		if want := (jobs.Progress{Done: short, Value: jobstest.Value(first.ID, short)}); l.ID != j.ID || l.Start != want {
-			t.Errorf("lease at %s: %+v, want a start at %d", s.cfg.Name, l, short)
+		d.complete(d.a, 1)
+		d.until("the result at the peer", func() bool { return d.onDisk(d.b, first.ID, jobs.Completed) })
+		again := func(s *testNode, iterations uint64, keep int) jobs.Job {
+			j := jobstest.Fresh(d.t, iterations, 0)
+			j.V1 = first.V1
+			j, _ = j.Keeping(keep)
+			if _, err := s.queue.Enqueue(t.Context(), []jobs.Job{j}, jobs.AckDefault); err != nil {
+				t.Fatal(err)
+			}
+			return j
 		}
-		for _, at := range []*testNode{d.a, d.b} {
-			d.until("the job at "+at.cfg.Name, func() bool { return d.onDisk(at, j.ID, jobs.Open) })
-			if out, _ := d.http(at, "GET", "/v1/jobs/"+j.ID.String(), "", ""); out["resumed_from"] != json.Number("20000") || out["done"] != json.Number("20000") {
-				t.Errorf("of %s at %s: %v, want resumed from 20000", s.cfg.Name, at.cfg.Name, out)
+		for i, s := range []*testNode{d.a, d.b} {
+			j := again(s, long+uint64(i), 0)
+			l := d.leaseOne(s)
+			if want := (jobs.Progress{Done: short, Value: jobstest.Value(first.ID, short)}); l.ID != j.ID || l.Start != want {
+				t.Errorf("lease at %s: %+v, want a start at %d", s.cfg.Name, l, short)
+			}
+			for _, at := range []*testNode{d.a, d.b} {
+				d.until("the job at "+at.cfg.Name, func() bool { return d.onDisk(at, j.ID, jobs.Open) })
+				if out, _ := d.http(at, "GET", "/v1/jobs/"+j.ID.String(), "", ""); out["resumed_from"] != json.Number("20000") || out["done"] != json.Number("20000") {
+					t.Errorf("of %s at %s: %v, want resumed from 20000", s.cfg.Name, at.cfg.Name, out)
+				}
+			}
+			d.report(s, "w", l, jobs.Report{Kind: jobs.ReportFailure, Err: "enough"})
+		}
+		// Jobs that keep checkpoints, or are no longer than the cached job, start from v1.
+		if j := again(d.a, long, 3); d.view(d.a, j.ID).Start().Done != 1 || d.view(d.a, j.ID).ResumedFrom != 0 {
+			t.Error("a job that keeps checkpoints was not begun at its data")
+		}
+		if j := again(d.a, short-1, 0); d.view(d.a, j.ID).Start().Done != 1 {
+			t.Error("a shorter job was resumed from a longer one")
+		}
+		if j := again(d.a, short, 0); d.view(d.a, j.ID).Rank != jobs.Completed || d.view(d.a, j.ID).ResumedFrom != 0 {
+			t.Error("the same work is not answered at once")
+		}
+		for _, id := range []jobs.ID{first.ID} {
+			if _, err := d.a.queue.Cancel(t.Context(), []jobs.ID{id}, true, jobs.AckDefault); err != nil {
+				t.Fatal(err)
 			}
 		}
-		d.report(s, "w", l, jobs.Report{Kind: jobs.ReportFailure, Err: "enough"})
-	}
-	// Jobs that keep checkpoints, or are no longer than the cached job, start from v1.
-	if j := again(d.a, long, 3); d.view(d.a, j.ID).Start().Done != 1 || d.view(d.a, j.ID).ResumedFrom != 0 {
-		t.Error("a job that keeps checkpoints was not begun at its data")
-	}
-	if j := again(d.a, short-1, 0); d.view(d.a, j.ID).Start().Done != 1 {
-		t.Error("a shorter job was resumed from a longer one")
-	}
-	if j := again(d.a, short, 0); d.view(d.a, j.ID).Rank != jobs.Completed || d.view(d.a, j.ID).ResumedFrom != 0 {
-		t.Error("the same work is not answered at once")
-	}
-	for _, id := range []jobs.ID{first.ID} {
-		if _, err := d.a.queue.Cancel(t.Context(), []jobs.ID{id}, true, jobs.AckDefault); err != nil {
-			t.Fatal(err)
+		d.until("the purge at the peer", func() bool { return d.view(d.b, first.ID).Purged })
+		for _, s := range []*testNode{d.a, d.b} {
+			if j := again(s, long+9, 0); d.view(s, j.ID).Start().Done != 1 || d.view(s, j.ID).ResumedFrom != 0 {
+				t.Errorf("at %s a job was resumed from a purged value", s.cfg.Name)
+			}
 		}
-	}
-	d.until("the purge at the peer", func() bool { return d.view(d.b, first.ID).Purged })
-	for _, s := range []*testNode{d.a, d.b} {
-		if j := again(s, long+9, 0); d.view(s, j.ID).Start().Done != 1 || d.view(s, j.ID).ResumedFrom != 0 {
-			t.Errorf("at %s a job was resumed from a purged value", s.cfg.Name)
-		}
-	}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -18,84 +19,86 @@ import (
 func TestPair_worksWhileThePeerIsDown(t *testing.T) {
 	t.Parallel()
 	eachGossip(t, func(t *testing.T, mute bool) {
-		d := newNodePair(t, mute, nil)
-		theirs := d.enqueue(d.b, 30, 1<<40, jobs.AckDefault)
-		keyed, _ := d.http(d.b, "PUT", "/enqueue?iterations=5000", "away", "data")
-		d.enqueue(d.b, 2, 1000, jobs.AckDefault)
-		for _, id := range theirs {
-			d.until("the peer's jobs here", func() bool { return d.onDisk(d.a, id, jobs.Open) })
-		}
-		d.until("all of the peer's rows here", func() bool { return d.a.pair.Peer().Behind == 0 && d.b.pair.Peer().UnderReplicated == 0 })
-		d.b.kill()
-		killed := time.Now()
-		d.until("the peer is down", func() bool { return strings.HasPrefix(d.a.pair.Unsynced(), "peer_down") }) // on a slow machine it may be catching up first
-
-		before, err := d.a.store.Counts(), error(nil)
-		_, err = d.a.queue.Enqueue(t.Context(), []jobs.Job{jobstest.Fresh(d.t, 5, 0)}, jobs.AckBoth)
-		if jobs.CodeOf(err) != jobs.CodeUnavailable {
-			t.Errorf("Enqueue(ack=both) without the peer: %v, want unavailable", err)
-		}
-		_, res := d.call(d.a, "PUT", "/enqueue?iterations=5&ack=both", "", "data")
-		if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Retry-After") == "" || res.Header.Get("Workmanager-Durability") != "" {
-			t.Errorf("PUT /enqueue?ack=both without the peer: %d, Retry-After %q, durability %q, want 503, some, none",
-				res.StatusCode, res.Header.Get("Retry-After"), res.Header.Get("Workmanager-Durability"))
-		}
-		if _, err := d.a.queue.Cancel(t.Context(), theirs[:1], false, jobs.AckBoth); jobs.CodeOf(err) != jobs.CodeUnavailable {
-			t.Errorf("Cancel(ack=both) without the peer: %v, want unavailable", err)
-		}
-		if after := d.a.store.Counts(); after != before {
-			t.Errorf("something was written: %+v, before %+v", after, before)
-		}
-		_, res = d.call(d.a, "PUT", "/enqueue?iterations=1", "", "data")
-		if res.StatusCode/100 != 2 || res.Header.Get("Workmanager-Durability") != "local" || !strings.HasPrefix(res.Header.Get("Workmanager-Durability-Reason"), "peer_down") {
-			t.Errorf("PUT /enqueue without the peer: %d, %q, %q, want 2xx, local, peer_down", res.StatusCode,
-				res.Header.Get("Workmanager-Durability"), res.Header.Get("Workmanager-Durability-Reason"))
-		}
-		again, res := d.call(d.a, "PUT", "/enqueue?iterations=5000", "away", "data")
-		if res.StatusCode/100 != 2 || again["Work ID"] != keyed["Work ID"] || res.Header.Get("Workmanager-Durability") == "both" {
-			t.Errorf("a key of the dead node: %d, %v, %q, want %v, local", res.StatusCode, again["Work ID"], res.Header.Get("Workmanager-Durability"), keyed["Work ID"])
-		}
-
-		d.until("the peer is gone", func() bool { return d.a.pair.MayTakeOver() == "b" })
-		if took := time.Since(killed); took > 20*time.Second {
-			t.Errorf("gone after %v", took)
-		}
-		taken := d.lease(d.a, "w", 3)
-		if len(taken) == 0 {
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			defer cancel()
-			if taken, err = d.a.queue.Lease(ctx, jobs.Worker{Name: "w", Cores: 1}, jobs.Capacity{Jobs: 3, Iterations: 1 << 60, Wait: 10 * time.Second}); err != nil || len(taken) == 0 {
-				t.Fatalf("Lease of a dead peer's jobs = %d, %v", len(taken), err)
+		synctest.Test(t, func(t *testing.T) {
+			d := newNodePair(t, mute, nil)
+			theirs := d.enqueue(d.b, 30, 1<<40, jobs.AckDefault)
+			keyed, _ := d.http(d.b, "PUT", "/enqueue?iterations=5000", "away", "data")
+			d.enqueue(d.b, 2, 1000, jobs.AckDefault)
+			for _, id := range theirs {
+				d.until("the peer's jobs here", func() bool { return d.onDisk(d.a, id, jobs.Open) })
 			}
-		}
-		moved := 0
-		for _, id := range theirs {
-			if d.view(d.a, id).Home == "a" {
-				moved++
-			}
-		}
-		if most := len(taken) + 4; moved < len(taken) || moved > most { // the node takes four early for a worker that is busy
-			t.Errorf("%d jobs moved for %d leases, want %d at most: take-over is one by one", moved, len(taken), most)
-		}
-		if _, err := d.a.queue.Job(t.Context(), jobstest.Fresh(d.t, 5, 0).ID, 0); jobs.CodeOf(err) != jobs.CodeUnavailable {
-			t.Errorf("a job that may be on the dead peer only: %v, want unavailable", err)
-		}
+			d.until("all of the peer's rows here", func() bool { return d.a.pair.Peer().Behind == 0 && d.b.pair.Peer().UnderReplicated == 0 })
+			d.b.kill()
+			killed := time.Now()
+			d.until("the peer is down", func() bool { return strings.HasPrefix(d.a.pair.Unsynced(), "peer_down") }) // on a slow machine it may be catching up first
 
-		d.b.start()
-		d.synced()
-		d.until("the catch-up barrier lifted", d.b.pair.MayLease)
-		for _, l := range taken {
-			d.until("the job moved at its old home", func() bool { return d.view(d.b, l.ID).Home == "a" })
-		}
-		seen := map[jobs.ID]bool{}
-		for _, l := range taken {
-			seen[l.ID] = true
-		}
-		for _, l := range d.lease(d.b, "w", 1000) {
-			if seen[l.ID] {
-				t.Errorf("job %s is leased at both", l.ID)
+			before, err := d.a.store.Counts(), error(nil)
+			_, err = d.a.queue.Enqueue(t.Context(), []jobs.Job{jobstest.Fresh(d.t, 5, 0)}, jobs.AckBoth)
+			if jobs.CodeOf(err) != jobs.CodeUnavailable {
+				t.Errorf("Enqueue(ack=both) without the peer: %v, want unavailable", err)
 			}
-		}
+			_, res := d.call(d.a, "PUT", "/enqueue?iterations=5&ack=both", "", "data")
+			if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Retry-After") == "" || res.Header.Get("Workmanager-Durability") != "" {
+				t.Errorf("PUT /enqueue?ack=both without the peer: %d, Retry-After %q, durability %q, want 503, some, none",
+					res.StatusCode, res.Header.Get("Retry-After"), res.Header.Get("Workmanager-Durability"))
+			}
+			if _, err := d.a.queue.Cancel(t.Context(), theirs[:1], false, jobs.AckBoth); jobs.CodeOf(err) != jobs.CodeUnavailable {
+				t.Errorf("Cancel(ack=both) without the peer: %v, want unavailable", err)
+			}
+			if after := d.a.store.Counts(); after != before {
+				t.Errorf("something was written: %+v, before %+v", after, before)
+			}
+			_, res = d.call(d.a, "PUT", "/enqueue?iterations=1", "", "data")
+			if res.StatusCode/100 != 2 || res.Header.Get("Workmanager-Durability") != "local" || !strings.HasPrefix(res.Header.Get("Workmanager-Durability-Reason"), "peer_down") {
+				t.Errorf("PUT /enqueue without the peer: %d, %q, %q, want 2xx, local, peer_down", res.StatusCode,
+					res.Header.Get("Workmanager-Durability"), res.Header.Get("Workmanager-Durability-Reason"))
+			}
+			again, res := d.call(d.a, "PUT", "/enqueue?iterations=5000", "away", "data")
+			if res.StatusCode/100 != 2 || again["Work ID"] != keyed["Work ID"] || res.Header.Get("Workmanager-Durability") == "both" {
+				t.Errorf("a key of the dead node: %d, %v, %q, want %v, local", res.StatusCode, again["Work ID"], res.Header.Get("Workmanager-Durability"), keyed["Work ID"])
+			}
+
+			d.until("the peer is gone", func() bool { return d.a.pair.MayTakeOver() == "b" })
+			if took := time.Since(killed); took > 20*time.Second {
+				t.Errorf("gone after %v", took)
+			}
+			taken := d.lease(d.a, "w", 3)
+			if len(taken) == 0 {
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+				defer cancel()
+				if taken, err = d.a.queue.Lease(ctx, jobs.Worker{Name: "w", Cores: 1}, jobs.Capacity{Jobs: 3, Iterations: 1 << 60, Wait: 10 * time.Second}); err != nil || len(taken) == 0 {
+					t.Fatalf("Lease of a dead peer's jobs = %d, %v", len(taken), err)
+				}
+			}
+			moved := 0
+			for _, id := range theirs {
+				if d.view(d.a, id).Home == "a" {
+					moved++
+				}
+			}
+			if most := len(taken) + 4; moved < len(taken) || moved > most { // the node takes four early for a worker that is busy
+				t.Errorf("%d jobs moved for %d leases, want %d at most: take-over is one by one", moved, len(taken), most)
+			}
+			if _, err := d.a.queue.Job(t.Context(), jobstest.Fresh(d.t, 5, 0).ID, 0); jobs.CodeOf(err) != jobs.CodeUnavailable {
+				t.Errorf("a job that may be on the dead peer only: %v, want unavailable", err)
+			}
+
+			d.b.start()
+			d.synced()
+			d.until("the catch-up barrier lifted", d.b.pair.MayLease)
+			for _, l := range taken {
+				d.until("the job moved at its old home", func() bool { return d.view(d.b, l.ID).Home == "a" })
+			}
+			seen := map[jobs.ID]bool{}
+			for _, l := range taken {
+				seen[l.ID] = true
+			}
+			for _, l := range d.lease(d.b, "w", 1000) {
+				if seen[l.ID] {
+					t.Errorf("job %s is leased at both", l.ID)
+				}
+			}
+		})
 	})
 }
 
@@ -103,41 +106,43 @@ func TestPair_worksWhileThePeerIsDown(t *testing.T) {
 // the workers.
 func TestPair_busyNodeTakesOverFewJobs(t *testing.T) {
 	t.Parallel()
-	d := newNodePair(t, false, nil)
-	theirs := d.enqueue(d.b, 30, 1<<40, jobs.AckDefault)
-	d.until("all of the peer's rows here", func() bool {
-		for _, id := range theirs {
-			if !d.onDisk(d.a, id, jobs.Open) {
-				return false
+	synctest.Test(t, func(t *testing.T) {
+		d := newNodePair(t, false, nil)
+		theirs := d.enqueue(d.b, 30, 1<<40, jobs.AckDefault)
+		d.until("all of the peer's rows here", func() bool {
+			for _, id := range theirs {
+				if !d.onDisk(d.a, id, jobs.Open) {
+					return false
+				}
 			}
+			return true
+		})
+		d.b.kill()
+		d.until("the peer is gone", func() bool { return d.a.pair.MayTakeOver() == "b" })
+		d.enqueue(d.a, 50, 1<<40, jobs.AckLocal)
+		if l := d.lease(d.a, "w", 1); len(l) != 1 {
+			t.Fatalf("%d leases", len(l))
 		}
-		return true
-	})
-	d.b.kill()
-	d.until("the peer is gone", func() bool { return d.a.pair.MayTakeOver() == "b" })
-	d.enqueue(d.a, 50, 1<<40, jobs.AckLocal)
-	if l := d.lease(d.a, "w", 1); len(l) != 1 {
-		t.Fatalf("%d leases", len(l))
-	}
-	moved, leased := func() (n int) {
-		for _, id := range theirs {
-			if d.view(d.a, id).Home == "a" {
-				n++
+		moved, leased := func() (n int) {
+			for _, id := range theirs {
+				if d.view(d.a, id).Home == "a" {
+					n++
+				}
 			}
-		}
-		return n
-	}, 0
-	d.until("some of the dead peer's jobs wait here", func() bool { return moved() == 4 })
-	d.until("others come in their place", func() bool {
-		for _, l := range d.lease(d.a, "w", 1) {
-			if slices.Contains(theirs, l.ID) {
-				leased++
+			return n
+		}, 0
+		d.until("some of the dead peer's jobs wait here", func() bool { return moved() == 4 })
+		d.until("others come in their place", func() bool {
+			for _, l := range d.lease(d.a, "w", 1) {
+				if slices.Contains(theirs, l.ID) {
+					leased++
+				}
 			}
-		}
-		if n := moved(); n > leased+4 {
-			t.Fatalf("%d jobs moved for one core, and %d of them are leased", n, leased)
-		}
-		return leased >= 6
+			if n := moved(); n > leased+4 {
+				t.Fatalf("%d jobs moved for one core, and %d of them are leased", n, leased)
+			}
+			return leased >= 6
+		})
 	})
 }
 
@@ -146,7 +151,7 @@ func TestPair_busyNodeTakesOverFewJobs(t *testing.T) {
 func TestPair_startingNodeReadsThePeerBeforeLeasing(t *testing.T) {
 	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {
-		d := newNodePair(t, mute, nil)
+		d := newLoopbackPair(t, mute, nil)
 		ids := d.enqueue(d.b, 5, 1000, jobs.AckDefault)
 		for _, id := range ids {
 			d.until("the job at the other node", func() bool { return d.onDisk(d.a, id, jobs.Open) })

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
@@ -16,50 +17,52 @@ import (
 // Guarantee: partitions.
 func TestMissingJob_isNotFoundOnlyIfThePeerConfirms(t *testing.T) {
 	t.Parallel()
-	d := newNodePair(t, false, nil)
-	routes := []string{"", "/explain", "/receipt", "/checkpoints"}
-	each := func(when string, s *testNode, want int, words ...string) {
-		t.Helper()
-		id := jobstest.Fresh(d.t, 5, 0).ID.String()
-		for _, call := range append([]string{"DELETE ", "DELETE ?purge=true"}, routes...) {
-			method, path, cut := strings.Cut(call, " ")
-			if !cut {
-				method, path = "GET", call
-			}
-			out, res := d.call(s, method, "/v1/jobs/"+id+path, "", "")
-			if res.StatusCode != want || (want == http.StatusServiceUnavailable) != (res.Header.Get("Retry-After") != "") {
-				t.Errorf("%s: %s %s = %d, %v, want %d", when, method, path, res.StatusCode, out, want)
-			}
-			if detail, _ := out["detail"].(string); slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(detail, w) }) {
-				t.Errorf("%s: %s %s says %q, want %q", when, method, path, detail, words)
+	synctest.Test(t, func(t *testing.T) {
+		d := newNodePair(t, false, nil)
+		routes := []string{"", "/explain", "/receipt", "/checkpoints"}
+		each := func(when string, s *testNode, want int, words ...string) {
+			t.Helper()
+			id := jobstest.Fresh(d.t, 5, 0).ID.String()
+			for _, call := range append([]string{"DELETE ", "DELETE ?purge=true"}, routes...) {
+				method, path, cut := strings.Cut(call, " ")
+				if !cut {
+					method, path = "GET", call
+				}
+				out, res := d.call(s, method, "/v1/jobs/"+id+path, "", "")
+				if res.StatusCode != want || (want == http.StatusServiceUnavailable) != (res.Header.Get("Retry-After") != "") {
+					t.Errorf("%s: %s %s = %d, %v, want %d", when, method, path, res.StatusCode, out, want)
+				}
+				if detail, _ := out["detail"].(string); slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(detail, w) }) {
+					t.Errorf("%s: %s %s says %q, want %q", when, method, path, detail, words)
+				}
 			}
 		}
-	}
-	each("in step", d.a, http.StatusNotFound)
-	d.b.kill()
-	d.until("the peer is found dead", func() bool { return !d.a.pair.Connected() })
-	each("without the peer", d.a, http.StatusServiceUnavailable, "node b", "may be on the other one")
-	outs, err := d.a.queue.Cancel(t.Context(), []jobs.ID{jobstest.Fresh(d.t, 5, 0).ID, jobstest.Fresh(d.t, 5, 0).ID}, false, jobs.AckDefault)
-	if err != nil || jobs.CodeOf(outs[0].Err) != jobs.CodeUnavailable || jobs.CodeOf(outs[1].Err) != jobs.CodeUnavailable {
-		t.Errorf("cancel of two = %+v, %v, want unavailable for both", outs, err)
-	}
-	if l, err := d.a.queue.Jobs(t.Context(), jobs.ListQuery{Limit: 10}); err != nil || !strings.Contains(l.Apart, "node b") {
-		t.Errorf("a list without the peer = %+v, %v, want why some may be missing", l, err)
-	}
-	d.b.start()
-	d.synced()
-	if l, err := d.a.queue.Jobs(t.Context(), jobs.ListQuery{Limit: 10}); err != nil || l.Apart != "" {
-		t.Errorf("a list in step = %+v, %v", l, err)
-	}
-	each("in step again", d.a, http.StatusNotFound)
+		each("in step", d.a, http.StatusNotFound)
+		d.b.kill()
+		d.until("the peer is found dead", func() bool { return !d.a.pair.Connected() })
+		each("without the peer", d.a, http.StatusServiceUnavailable, "node b", "may be on the other one")
+		outs, err := d.a.queue.Cancel(t.Context(), []jobs.ID{jobstest.Fresh(d.t, 5, 0).ID, jobstest.Fresh(d.t, 5, 0).ID}, false, jobs.AckDefault)
+		if err != nil || jobs.CodeOf(outs[0].Err) != jobs.CodeUnavailable || jobs.CodeOf(outs[1].Err) != jobs.CodeUnavailable {
+			t.Errorf("cancel of two = %+v, %v, want unavailable for both", outs, err)
+		}
+		if l, err := d.a.queue.Jobs(t.Context(), jobs.ListQuery{Limit: 10}); err != nil || !strings.Contains(l.Apart, "node b") {
+			t.Errorf("a list without the peer = %+v, %v, want why some may be missing", l, err)
+		}
+		d.b.start()
+		d.synced()
+		if l, err := d.a.queue.Jobs(t.Context(), jobs.ListQuery{Limit: 10}); err != nil || l.Apart != "" {
+			t.Errorf("a list in step = %+v, %v", l, err)
+		}
+		each("in step again", d.a, http.StatusNotFound)
 
-	alone := &testNode{t: t, cfg: d.a.cfg}
-	alone.cfg.Name, alone.cfg.Listen, alone.cfg.Gossip, alone.cfg.DataDir, alone.cfg.Join = "alone", jobstest.ReserveAddr(t), jobstest.ReserveAddr(t), t.TempDir(), nil
-	alone.start()
-	t.Cleanup(alone.stop)
-	each("a node that never had a peer", alone, http.StatusNotFound)
-	alone.stop()
-	alone.cfg.Join = []string{jobstest.ReserveAddr(t)}
-	alone.start()
-	each("one whose peer never answered", alone, http.StatusServiceUnavailable, "--join")
+		alone := &testNode{t: t, cfg: d.a.cfg, network: d.a.network}
+		alone.cfg.Name, alone.cfg.Listen, alone.cfg.Gossip, alone.cfg.DataDir, alone.cfg.Join = "alone", jobstest.ReserveAddr(t), jobstest.ReserveAddr(t), t.TempDir(), nil
+		alone.start()
+		t.Cleanup(alone.stop)
+		each("a node that never had a peer", alone, http.StatusNotFound)
+		alone.stop()
+		alone.cfg.Join = []string{jobstest.ReserveAddr(t)}
+		alone.start()
+		each("one whose peer never answered", alone, http.StatusServiceUnavailable, "--join")
+	})
 }

@@ -19,7 +19,7 @@ func (s *testNode) resumesAt(id jobs.ID) uint64 {
 
 func TestRemote_eitherNodeAcceptsReports(t *testing.T) {
 	tier.Long(t)
-	d := newNodePair(t, false, nil)
+	d := newLoopbackPair(t, false, nil)
 	w := jobstest.Far("1")
 	ids := d.enqueue(d.a, 6, 1000, jobs.AckBoth)
 	var leases []jobs.Lease

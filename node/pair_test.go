@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -16,51 +17,32 @@ import (
 func TestPair(t *testing.T) {
 	t.Parallel()
 	eachGossip(t, func(t *testing.T, mute bool) {
-		d := newNodePair(t, mute, nil)
-		on := func(s *testNode) (here, other *testNode) {
-			if s == d.a {
-				return d.a, d.b
-			}
-			return d.b, d.a
-		}
-		each := func(name string, f func(t *testing.T, here, other *testNode)) {
-			for _, s := range []*testNode{d.a, d.b} {
-				t.Run(name+"_at_"+s.cfg.Name, func(t *testing.T) {
-					d.t, d.a.t, d.b.t = t, t, t
-					here, other := on(s)
-					d.synced()
-					f(t, here, other)
-				})
-			}
+		each := func(name string, f func(t *testing.T, d *nodePair, here, other *testNode)) {
+			runOnPair(t, name+"_at_a", mute, func(t *testing.T, d *nodePair) { f(t, d, d.a, d.b) })
+			runOnPair(t, name+"_at_b", mute, func(t *testing.T, d *nodePair) { f(t, d, d.b, d.a) })
 		}
 
-		each("enqueue_is_both", func(t *testing.T, here, other *testNode) {
+		each("enqueue_is_both", func(t *testing.T, d *nodePair, here, other *testNode) {
 			for _, ack := range []jobs.Ack{jobs.AckDefault, jobs.AckBoth} {
-				d.withLongAckTimeout(func() bool {
-					out, err := here.queue.Enqueue(t.Context(), []jobs.Job{jobstest.Fresh(d.t, 1<<40, 0), jobstest.Fresh(d.t, 1, 0), jobstest.Fresh(d.t, 1<<40, 0)}, ack)
-					if jobs.CodeOf(err) == jobs.CodeUnavailable {
-						return false // on a slow machine it was out of sync in between
+				out, err := here.queue.Enqueue(t.Context(), []jobs.Job{jobstest.Fresh(d.t, 1<<40, 0), jobstest.Fresh(d.t, 1, 0), jobstest.Fresh(d.t, 1<<40, 0)}, ack)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, o := range out {
+					if !o.Durability.Both {
+						t.Errorf("ack=%q: durability %+v, want both", ack, o.Durability)
 					}
-					if err != nil {
-						t.Fatal(err)
+					if !d.onDisk(other, o.Job.ID, o.Job.Rank) {
+						t.Errorf("ack=%q: job %s is both, and not at the other node", ack, o.Job.ID)
 					}
-					for _, o := range out {
-						if !o.Durability.Both {
-							return false
-						}
-						if !d.onDisk(other, o.Job.ID, o.Job.Rank) {
-							t.Errorf("ack=%q: job %s is both, and not at the other node", ack, o.Job.ID)
-						}
-						if v := d.view(here, o.Job.ID); !v.Durability.Both {
-							t.Errorf("ack=%q: job %s is shown as %+v", ack, o.Job.ID, v.Durability)
-						}
+					if v := d.view(here, o.Job.ID); !v.Durability.Both {
+						t.Errorf("ack=%q: job %s is shown as %+v", ack, o.Job.ID, v.Durability)
 					}
-					return true
-				})
+				}
 			}
 		})
 
-		each("enqueue_local_is_not_waited_for", func(t *testing.T, here, other *testNode) {
+		each("enqueue_local_is_not_waited_for", func(t *testing.T, d *nodePair, here, other *testNode) {
 			j := jobstest.Fresh(d.t, 1<<40, 0)
 			out, err := here.queue.Enqueue(t.Context(), []jobs.Job{j}, jobs.AckLocal)
 			if err != nil || out[0].Durability.Both && out[0].Durability.Reason != "" || !out[0].Durability.Both && out[0].Durability.Reason == "" {
@@ -73,8 +55,7 @@ func TestPair(t *testing.T) {
 			}
 		})
 
-		each("results_on_both", func(t *testing.T, here, other *testNode) {
-			d.cancelAll()
+		each("results_on_both", func(t *testing.T, d *nodePair, here, other *testNode) {
 			ids := d.enqueue(here, 3, 1000, jobs.AckDefault)
 			d.complete(here, 3)
 			for _, id := range ids {
@@ -92,8 +73,7 @@ func TestPair(t *testing.T) {
 			}
 		})
 
-		each("the_other_node_shows_lease_and_progress", func(t *testing.T, here, other *testNode) {
-			d.cancelAll()
+		each("the_other_node_shows_lease_and_progress", func(t *testing.T, d *nodePair, here, other *testNode) {
 			id := d.enqueue(here, 1, 1<<40, jobs.AckDefault)[0]
 			d.until("the job at the other node", func() bool { return d.onDisk(other, id, jobs.Open) })
 			if v := d.view(other, id); v.State() != jobs.StateQueued {
@@ -113,8 +93,7 @@ func TestPair(t *testing.T) {
 			})
 		})
 
-		each("cancel_at_the_other_node_stops_the_run", func(t *testing.T, here, other *testNode) {
-			d.cancelAll()
+		each("cancel_at_the_other_node_stops_the_run", func(t *testing.T, d *nodePair, here, other *testNode) {
 			id := d.enqueue(here, 1, 1<<40, jobs.AckDefault)[0]
 			l := d.lease(here, "w", 1)
 			d.until("the job at the other node", func() bool { return d.onDisk(other, id, jobs.Open) })
@@ -127,8 +106,7 @@ func TestPair(t *testing.T) {
 			})
 		})
 
-		each("purge_at_the_other_node", func(t *testing.T, here, other *testNode) {
-			d.cancelAll()
+		each("purge_at_the_other_node", func(t *testing.T, d *nodePair, here, other *testNode) {
 			open := d.enqueue(here, 2, 1000, jobs.AckDefault)
 			done := d.complete(here, 1)[0]
 			for _, id := range open {
@@ -154,15 +132,14 @@ func TestPair(t *testing.T) {
 			}
 		})
 
-		each("unknown_is_404", func(t *testing.T, here, other *testNode) {
+		each("unknown_is_404", func(t *testing.T, d *nodePair, here, other *testNode) {
 			_, err := here.queue.Job(t.Context(), jobstest.Fresh(d.t, 5, 0).ID, 0)
 			if jobs.CodeOf(err) != jobs.CodeNotFound {
 				t.Errorf("Job of an unknown ID: %v, want not found", err)
 			}
 		})
 
-		each("same_key_at_both", func(t *testing.T, here, other *testNode) {
-			d.cancelAll()
+		each("same_key_at_both", func(t *testing.T, d *nodePair, here, other *testNode) {
 			key := "key-" + here.cfg.Name
 			first, status := d.http(here, "PUT", "/enqueue?iterations=5000", key, "data")
 			second, again := d.http(other, "PUT", "/enqueue?iterations=5000", key, "data")
@@ -182,8 +159,7 @@ func TestPair(t *testing.T) {
 			}
 		})
 
-		each("same_key_at_both_at_once", func(t *testing.T, here, other *testNode) {
-			d.cancelAll()
+		each("same_key_at_both_at_once", func(t *testing.T, d *nodePair, here, other *testNode) {
 			var all sync.WaitGroup
 			ids := make([]string, 20)
 			for i := range ids {
@@ -217,8 +193,7 @@ func TestPair(t *testing.T) {
 			}
 		})
 
-		each("steal_by_a_worker_where_nothing_is", func(t *testing.T, here, other *testNode) {
-			d.cancelAll()
+		each("steal_by_a_worker_where_nothing_is", func(t *testing.T, d *nodePair, here, other *testNode) {
 			ids := d.enqueue(other, 20, 1<<40, jobs.AckDefault) // no worker is connected
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
@@ -235,9 +210,7 @@ func TestPair(t *testing.T) {
 			}
 		})
 
-		each("consume_over_both", func(t *testing.T, here, other *testNode) {
-			d.cancelAll()
-			d.drain()
+		each("consume_over_both", func(t *testing.T, d *nodePair, here, other *testNode) {
 			d.enqueue(here, 3, 1000, jobs.AckDefault)
 			x := d.complete(here, 3)
 			d.enqueue(other, 4, 1000, jobs.AckDefault)
@@ -265,9 +238,7 @@ func TestPair(t *testing.T) {
 			}
 		})
 
-		each("consume_with_a_key", func(t *testing.T, here, other *testNode) {
-			d.cancelAll()
-			d.drain()
+		each("consume_with_a_key", func(t *testing.T, d *nodePair, here, other *testNode) {
 			d.enqueue(here, 3, 1000, jobs.AckDefault)
 			x := d.complete(here, 3)
 			d.enqueue(other, 4, 1000, jobs.AckDefault)
@@ -294,7 +265,6 @@ func TestPair(t *testing.T) {
 				}
 			}
 		})
-		d.t = t
 	})
 }
 
@@ -302,20 +272,22 @@ func TestPair(t *testing.T) {
 func TestPair_computes(t *testing.T) {
 	t.Parallel()
 	eachGossip(t, func(t *testing.T, mute bool) {
-		d := newNodePair(t, mute, func(a, b *Config) { b.Workers = 1 })
-		var ids []jobs.ID
-		for range 10 {
-			ids = append(ids, d.enqueue(d.a, 5, 20_000, jobs.AckDefault)...)
-			ids = append(ids, d.enqueue(d.b, 5, 20_000, jobs.AckDefault)...)
-		}
-		d.bothHave(ids)
-		for _, id := range ids {
-			if x, y := d.view(d.a, id), d.view(d.b, id); !x.Job.Equal(y.Job) && x.Result != y.Result {
-				t.Errorf("job %s differs: %+v and %+v", id, x.Job, y.Job)
+		synctest.Test(t, func(t *testing.T) {
+			d := newNodePair(t, mute, func(a, b *Config) { b.Workers = 1 })
+			var ids []jobs.ID
+			for range 10 {
+				ids = append(ids, d.enqueue(d.a, 5, 20_000, jobs.AckDefault)...)
+				ids = append(ids, d.enqueue(d.b, 5, 20_000, jobs.AckDefault)...)
 			}
-		}
-		if d.b.pair.Peer().Counters.Stolen == 0 {
-			t.Error("nothing was stolen from the node without workers")
-		}
+			d.bothHave(ids)
+			for _, id := range ids {
+				if x, y := d.view(d.a, id), d.view(d.b, id); !x.Job.Equal(y.Job) && x.Result != y.Result {
+					t.Errorf("job %s differs: %+v and %+v", id, x.Job, y.Job)
+				}
+			}
+			if d.b.pair.Peer().Counters.Stolen == 0 {
+				t.Error("nothing was stolen from the node without workers")
+			}
+		})
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -19,20 +20,22 @@ func (s *testNode) audit() api.AuditStatus { return s.queue.Stats(time.Now()).Au
 
 // A node that recomputes everything finds no error.
 func TestAudit_findsNoErrorInCorrectResults(t *testing.T) {
-	d := newNodePair(t, false, func(a, b *Config) { a.AuditRate, a.Workers = 1, 1 })
-	ids := d.enqueue(d.a, 60, 20_000, jobs.AckDefault)
-	d.until("all are completed and checked", func() bool {
-		for _, id := range ids {
-			if !d.onDisk(d.a, id, jobs.Completed) {
-				return false
+	synctest.Test(t, func(t *testing.T) {
+		d := newNodePair(t, false, func(a, b *Config) { a.AuditRate, a.Workers = 1, 1 })
+		ids := d.enqueue(d.a, 60, 20_000, jobs.AckDefault)
+		d.until("all are completed and checked", func() bool {
+			for _, id := range ids {
+				if !d.onDisk(d.a, id, jobs.Completed) {
+					return false
+				}
 			}
+			return d.a.audit().Checked >= 60
+		})
+		st, err := d.a.status.Status(t.Context())
+		if err != nil || st.Alarms != 0 || len(st.Audit.Quarantined) != 0 || st.Audit.Wrong != 0 {
+			t.Errorf("status says %+v, %v", st.Audit, err)
 		}
-		return d.a.audit().Checked >= 60
 	})
-	st, err := d.a.status.Status(t.Context())
-	if err != nil || st.Alarms != 0 || len(st.Audit.Quarantined) != 0 || st.Audit.Wrong != 0 {
-		t.Errorf("status says %+v, %v", st.Audit, err)
-	}
 }
 
 // The nodes completed a job with different values while disconnected. Both get the correct value,
@@ -41,7 +44,7 @@ func TestAudit_resolvesDifferentValuesAfterAPartition(t *testing.T) {
 	tier.Long(t)
 	for _, wrongAt := range []string{"a", "b"} {
 		for _, larger := range []bool{false, true} { // the merge keeps the smaller value
-			d := newNodePair(t, false, nil)
+			d := newLoopbackPair(t, false, nil)
 			var j jobs.Job
 			d.withLongAckTimeout(func() bool {
 				j = jobstest.Fresh(d.t, 3000, 0)
@@ -99,45 +102,47 @@ func TestAudit_resolvesDifferentValuesAfterAPartition(t *testing.T) {
 // rolled back to v1, whatever the rows have, and gets the right result.
 func TestAudit_conflictingCheckpointsRestartTheJob(t *testing.T) {
 	t.Parallel()
-	d := newNodePair(t, false, nil)
-	var j jobs.Job
-	d.withLongAckTimeout(func() bool {
-		j = jobstest.Fresh(d.t, 1000, 0)
-		if _, err := d.a.queue.Enqueue(t.Context(), []jobs.Job{j}, jobs.AckDefault); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		d := newNodePair(t, false, nil)
+		var j jobs.Job
+		d.withLongAckTimeout(func() bool {
+			j = jobstest.Fresh(d.t, 1000, 0)
+			if _, err := d.a.queue.Enqueue(t.Context(), []jobs.Job{j}, jobs.AckDefault); err != nil {
+				t.Fatal(err)
+			}
+			return d.onDisk(d.b, j.ID, jobs.Open)
+		})
+		advance := func(s *testNode, v jobs.Value) {
+			if _, err := s.store.JobTable.Record(t.Context(), []store.Fact{{ID: j.ID, Apply: func(j jobs.Job, _ store.Clock) (jobs.Job, bool) {
+				return j.Advance(jobs.Progress{Done: 400, Value: v})
+			}}}); err != nil {
+				t.Fatal(err)
+			}
 		}
-		return d.onDisk(d.b, j.ID, jobs.Open)
-	})
-	advance := func(s *testNode, v jobs.Value) {
-		if _, err := s.store.JobTable.Record(t.Context(), []store.Fact{{ID: j.ID, Apply: func(j jobs.Job, _ store.Clock) (jobs.Job, bool) {
-			return j.Advance(jobs.Progress{Done: 400, Value: v})
-		}}}); err != nil {
-			t.Fatal(err)
+		d.b.stop()
+		advance(d.a, jobs.Value{9})
+		d.a.stop()
+		d.b.start()
+		advance(d.b, jobs.Value{2})
+		d.a.start()
+		d.until("the job begins again", func() bool {
+			v, _, err := d.a.queue.Find(t.Context(), j.ID)
+			return err == nil && v.Restarts > 0 && v.Done <= 1
+		})
+		var l []jobs.Lease
+		d.until("it is given", func() bool { // not before all of the peer's jobs have been read
+			l = d.lease(d.a, "w", 1)
+			return len(l) == 1
+		})
+		if l[0].Start.Done != 1 {
+			t.Fatalf("the lease begins at %d, want at v1", l[0].Start.Done)
 		}
-	}
-	d.b.stop()
-	advance(d.a, jobs.Value{9})
-	d.a.stop()
-	d.b.start()
-	advance(d.b, jobs.Value{2})
-	d.a.start()
-	d.until("the job begins again", func() bool {
-		v, _, err := d.a.queue.Find(t.Context(), j.ID)
-		return err == nil && v.Restarts > 0 && v.Done <= 1
+		d.report(d.a, "w", l[0], jobs.Report{Kind: jobs.ReportValue, Progress: jobs.Progress{Done: 1000, Value: jobstest.ValueAt(j.V1, 1000, true)}})
+		// The first node to see the conflict has rolled the row back; the peer may see only the rollback.
+		if alarms := d.a.store.Replica.Disagreements() + d.b.store.Replica.Disagreements(); !d.onDisk(d.a, j.ID, jobs.Completed) || alarms == 0 {
+			t.Errorf("completed: %v, alarms of both %d", d.onDisk(d.a, j.ID, jobs.Completed), alarms)
+		}
 	})
-	var l []jobs.Lease
-	d.until("it is given", func() bool { // not before all of the peer's jobs have been read
-		l = d.lease(d.a, "w", 1)
-		return len(l) == 1
-	})
-	if l[0].Start.Done != 1 {
-		t.Fatalf("the lease begins at %d, want at v1", l[0].Start.Done)
-	}
-	d.report(d.a, "w", l[0], jobs.Report{Kind: jobs.ReportValue, Progress: jobs.Progress{Done: 1000, Value: jobstest.ValueAt(j.V1, 1000, true)}})
-	// The first node to see the conflict has rolled the row back; the peer may see only the rollback.
-	if alarms := d.a.store.Replica.Disagreements() + d.b.store.Replica.Disagreements(); !d.onDisk(d.a, j.ID, jobs.Completed) || alarms == 0 {
-		t.Errorf("completed: %v, alarms of both %d", d.onDisk(d.a, j.ID, jobs.Completed), alarms)
-	}
 }
 
 // A worker quarantined at one node gets no jobs at the peer either, even after restarts and a
@@ -147,7 +152,7 @@ func TestAudit_conflictingCheckpointsRestartTheJob(t *testing.T) {
 func TestQuarantine_appliesAtBothNodes(t *testing.T) {
 	tier.Long(t)
 	eachGossip(t, func(t *testing.T, mute bool) {
-		d := newNodePair(t, mute, nil)
+		d := newLoopbackPair(t, mute, nil)
 		w := jobstest.Elsewhere("liar")
 		lease := func(s *testNode, w jobs.Worker) []jobs.Lease {
 			t.Helper()

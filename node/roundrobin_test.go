@@ -30,7 +30,7 @@ func (r *roundRobin) do(want int, method, target, body string) (string, http.Hea
 	if strings.HasPrefix(body, "{") {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := n.httpClient().Do(req)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -53,19 +53,13 @@ func roundRobinJSON[T any](r *roundRobin, want int, method, target, body string)
 
 func TestRoundRobin(t *testing.T) {
 	t.Parallel()
-	d := newNodePair(t, false, nil)
-	with := func(t *testing.T) *roundRobin {
-		pair := *d
-		pair.t = t
-		return &roundRobin{nodePair: &pair}
-	}
 	hash := func(blob string) string { return fmt.Sprintf("%x", sha512.Sum512([]byte(blob))) }
 	jobWith := func(blob string) string {
 		return `{"kind":"k","files":[{"path":"f","sha512":"` + hash(blob) + `"}]}`
 	}
 
-	t.Run("upload, submit, lease and complete", func(t *testing.T) {
-		r := with(t)
+	runOnPair(t, "upload, submit, lease and complete", false, func(t *testing.T, d *nodePair) {
+		r := &roundRobin{nodePair: d}
 		for _, blob := range []string{"small", strings.Repeat("large", 100_000)} {
 			r.do(422, "POST", "/v1/jobs", jobWith(blob))
 			r.do(204, "PUT", "/v1/contents/"+hash(blob), blob)
@@ -92,8 +86,8 @@ func TestRoundRobin(t *testing.T) {
 		r.do(200, "HEAD", "/v1/contents/"+hash("head"), "")
 	})
 
-	t.Run("fail, read stderr and retry", func(t *testing.T) {
-		r := with(t)
+	runOnPair(t, "fail, read stderr and retry", false, func(t *testing.T, d *nodePair) {
+		r := &roundRobin{nodePair: d}
 		job := "/v1/jobs/" + roundRobinJSON[api.Job](r, 201, "POST", "/v1/jobs", `{"kind":"fails"}`).ID
 		_, h := r.do(200, "POST", "/v1/work/fails?wait=50s", "")
 		r.do(200, "DELETE", "/v1/leases/"+h.Get(api.HeaderLease)+"?final=true", "oops")
@@ -118,7 +112,7 @@ func TestRoundRobin(t *testing.T) {
 		}
 	})
 
-	t.Run("an upload of another client is not copied", func(t *testing.T) {
+	runOnPair(t, "an upload of another client is not copied", false, func(t *testing.T, d *nodePair) {
 		alice, bob := jobs.WithOwner(t.Context(), "alice"), jobs.WithOwner(t.Context(), "bob")
 		u, err := d.a.tasks.Blobs.Receive(alice, strings.NewReader("secret"))
 		if err != nil {
@@ -138,8 +132,8 @@ func TestRoundRobin(t *testing.T) {
 		}
 	})
 
-	t.Run("pages list each job once", func(t *testing.T) {
-		r := with(t)
+	runOnPair(t, "pages list each job once", false, func(t *testing.T, d *nodePair) {
+		r := &roundRobin{nodePair: d}
 		// The nodes store jobs in different orders if both accept some while they are apart.
 		d.b.stop()
 		ids := r.enqueue(d.a, 5, 1, jobs.AckLocal)
@@ -166,11 +160,11 @@ func TestRoundRobin(t *testing.T) {
 		r.do(422, "GET", "/v1/jobs?after=AAAA.c", "")
 	})
 
-	t.Run("logs", func(t *testing.T) { testLogs(t, with(t)) })
+	runOnPair(t, "logs", false, func(t *testing.T, d *nodePair) { testLogs(t, &roundRobin{nodePair: d}) })
 
-	t.Run("action, and the peer down", func(t *testing.T) {
-		r := with(t)
-		id := r.enqueue(d.b, 1, 1000, jobs.AckDefault)[0]
+	runOnPair(t, "action, and the peer down", false, func(t *testing.T, d *nodePair) {
+		r := &roundRobin{nodePair: d}
+		id := r.enqueue(d.b, 2, 1000, jobs.AckDefault)[0]
 		action := roundRobinJSON[api.Action](r, 200, "POST", "/v1/jobs/actions", `{"do":"cancel","ids":["`+id.String()+`"]}`)
 		if got := roundRobinJSON[api.Action](r, 200, "GET", "/v1/actions/"+action.ID, ""); got.ID != action.ID || got.Jobs != 1 {
 			t.Errorf("action at the other node: %+v, want %+v", got, action)
@@ -180,7 +174,7 @@ func TestRoundRobin(t *testing.T) {
 		r.do(204, "PUT", "/v1/contents/"+hash("lost"), "lost")
 
 		d.b.stop()
-		r.b = r.a
+		r.nodePair = &nodePair{t: t, a: d.a, b: d.a}
 		r.do(503, "GET", "/v1/actions/"+action.ID, "")
 		r.do(503, "GET", "/v1/jobs?after="+cursor, "")
 		r.do(422, "POST", "/v1/jobs", jobWith("lost"))

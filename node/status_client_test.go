@@ -29,7 +29,7 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 		"not allowed": {"UnauthorizedOperation", "Launches are paused: " + api.PausedForNow + "."},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := newNodePair(t, false, func(a, b *Config) { a.Workers, b.Workers = 0, 0 })
+			d := newLoopbackPair(t, false, func(a, b *Config) { a.Workers, b.Workers = 0, 0 })
 			cloud := newTestCloud(ec2test.Options{Fault: func(call ec2test.Call) *ec2test.Fault {
 				if call.Action != "RunInstances" {
 					return nil

@@ -20,7 +20,7 @@ func TestPair_copyOfANodeIsExcluded(t *testing.T) {
 	for _, empty := range []bool{false, true} {
 		t.Run(map[bool]string{false: "copy", true: "namesake"}[empty], func(t *testing.T) {
 			t.Parallel()
-			d := newNodePair(t, false, nil)
+			d := newLoopbackPair(t, false, nil)
 			old := d.enqueue(d.b, 1, 1<<40, jobs.AckDefault)[0]
 			twin := &testNode{t: t, cfg: d.b.cfg}
 			twin.cfg.DataDir, twin.cfg.Listen, twin.cfg.Gossip = t.TempDir(), jobstest.ReserveAddr(t), jobstest.ReserveAddr(t)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -17,71 +18,73 @@ import (
 )
 
 func TestReport_usageIsListedAndSortedAtBothNodes(t *testing.T) {
-	d, ctx := newNodePair(t, false, nil), t.Context()
-	r := startRun(d.a, "nap~1", 5)
-	usages := []jobs.Usage{
-		{CPUSeconds: 2, MaxRSSBytes: 9 << 30, Host: "h2", Slot: 1}, {CPUSeconds: 10, MaxRSSBytes: 1 << 20, Host: "h3", Slot: 2},
-		{CPUSeconds: 0.5, MaxRSSBytes: 2 << 20, Host: "h 1", Slot: 3}, {CPUSeconds: 2, MaxRSSBytes: 3 << 20, Host: "h2", Slot: 4},
-	}
-	for i, u := range usages {
-		r.owned[i].Lease.SetTiming(time.Now(), time.Duration(i+1)*time.Microsecond)
-		r.owned[i].Lease.SetUsage(u)
-	}
-	if err := errors.Join(r.report(3, client.OwnReport{Err: io.EOF}), r.report(0, client.OwnReport{}),
-		r.owned[1].Lease.Complete(ctx, client.Bytes(nil), nil), r.owned[2].Lease.Fail(ctx, io.EOF)); err != nil {
-		t.Fatal(err)
-	}
-	clients := []*client.Client{r.client, clientOf(d.b)}
-	for i, u := range usages {
-		v := jobstest.Must(clients[1].Job(ctx, r.owned[i].ID, jobs.MaxWait))
-		if j := wire.JobOf(v); v.Task.LastTry().Usage != u || j.Seconds != j.Tries[0].Seconds || j.CPUSeconds != u.CPUSeconds || j.MaxRSSBytes != u.MaxRSSBytes || j.Host != u.Host {
-			t.Errorf("job %d at the peer: %+v", i, j)
+	synctest.Test(t, func(t *testing.T) {
+		d, ctx := newNodePair(t, false, nil), t.Context()
+		r := startRun(d.a, "nap~1", 5)
+		usages := []jobs.Usage{
+			{CPUSeconds: 2, MaxRSSBytes: 9 << 30, Host: "h2", Slot: 1}, {CPUSeconds: 10, MaxRSSBytes: 1 << 20, Host: "h3", Slot: 2},
+			{CPUSeconds: 0.5, MaxRSSBytes: 2 << 20, Host: "h 1", Slot: 3}, {CPUSeconds: 2, MaxRSSBytes: 3 << 20, Host: "h2", Slot: 4},
 		}
-	}
-	for by, want := range map[jobs.Sort]string{jobs.SortTime: "32104", jobs.SortCPU: "10324", jobs.SortMemory: "03214", "Host": "20314"} {
-		var got string
-		s := client.Search{Sort: by, Limit: 2}
-		for i, more := 0, true; more; i++ { // each page at the other node
-			page, _, err := clients[i%2].Find(ctx, s)
-			if err != nil {
-				t.Fatal(err)
+		for i, u := range usages {
+			r.owned[i].Lease.SetTiming(time.Now(), time.Duration(i+1)*time.Microsecond)
+			r.owned[i].Lease.SetUsage(u)
+		}
+		if err := errors.Join(r.report(3, client.OwnReport{Err: io.EOF}), r.report(0, client.OwnReport{}),
+			r.owned[1].Lease.Complete(ctx, client.Bytes(nil), nil), r.owned[2].Lease.Fail(ctx, io.EOF)); err != nil {
+			t.Fatal(err)
+		}
+		clients := []*client.Client{r.client, clientOf(d.b)}
+		for i, u := range usages {
+			v := jobstest.Must(clients[1].Job(ctx, r.owned[i].ID, jobs.MaxWait))
+			if j := wire.JobOf(v); v.Task.LastTry().Usage != u || j.Seconds != j.Tries[0].Seconds || j.CPUSeconds != u.CPUSeconds || j.MaxRSSBytes != u.MaxRSSBytes || j.Host != u.Host {
+				t.Errorf("job %d at the peer: %+v", i, j)
 			}
-			for _, v := range page.Jobs {
-				got += strings.TrimPrefix(v.Task.Name, "line")
+		}
+		for by, want := range map[jobs.Sort]string{jobs.SortTime: "32104", jobs.SortCPU: "10324", jobs.SortMemory: "03214", "Host": "20314"} {
+			var got string
+			s := client.Search{Sort: by, Limit: 2}
+			for i, more := 0, true; more; i++ { // each page at the other node
+				page, _, err := clients[i%2].Find(ctx, s)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, v := range page.Jobs {
+					got += strings.TrimPrefix(v.Task.Name, "line")
+				}
+				s.After, more = page.Cursor, page.More
 			}
-			s.After, more = page.Cursor, page.More
+			if got != want {
+				t.Errorf("by %s: got jobs %s, want %s", by, got, want)
+			}
 		}
-		if got != want {
-			t.Errorf("by %s: got jobs %s, want %s", by, got, want)
+		first, _, _ := r.client.Find(ctx, client.Search{Sort: jobs.SortTime, Limit: 1})
+		for _, s := range []client.Search{{Sort: "size"}, {Sort: jobs.SortCPU, After: first.Cursor}, {After: first.Cursor}} {
+			if _, _, err := r.client.Find(ctx, s); jobs.CodeOf(err) != jobs.CodeInvalid {
+				t.Errorf("%+v: got %v, want a refusal", s, err)
+			}
 		}
-	}
-	first, _, _ := r.client.Find(ctx, client.Search{Sort: jobs.SortTime, Limit: 1})
-	for _, s := range []client.Search{{Sort: "size"}, {Sort: jobs.SortCPU, After: first.Cursor}, {After: first.Cursor}} {
-		if _, _, err := r.client.Find(ctx, s); jobs.CodeOf(err) != jobs.CodeInvalid {
-			t.Errorf("%+v: got %v, want a refusal", s, err)
-		}
-	}
 
-	r.beat.Host, r.beat.Hosts = "laptop", []api.HostSlots{{Host: "h1", Slots: 1}, {Host: "h1", Slots: 1}}
-	r.send(4)
-	if a := jobstest.Must(r.client.Runs(ctx, api.JobFilter{}, 0)).Runs[0].Active; a == nil || a.Host != "laptop" || !slices.Equal(a.Hosts, []api.HostSlots{{Host: "h1", Slots: 2}}) {
-		t.Errorf("the active run: %+v", a)
-	}
+		r.beat.Host, r.beat.Hosts = "laptop", []api.HostSlots{{Host: "h1", Slots: 1}, {Host: "h1", Slots: 1}}
+		r.send(4)
+		if a := jobstest.Must(r.client.Runs(ctx, api.JobFilter{}, 0)).Runs[0].Active; a == nil || a.Host != "laptop" || !slices.Equal(a.Hosts, []api.HostSlots{{Host: "h1", Slots: 2}}) {
+			t.Errorf("the active run: %+v", a)
+		}
 
-	var tasks []client.Task
-	for i := range 250 { // their hosts exceed the limit on a request's headers
-		tasks = append(tasks, client.Task{Kind: "many", Key: fmt.Sprint(i)})
-	}
-	var reports []client.OwnReport
-	owned := jobstest.Must(r.client.SubmitOwnBatch(ctx, tasks, "w", time.Hour))
-	for i, o := range owned {
-		o.Lease.SetUsage(jobs.Usage{Host: fmt.Sprint(i, strings.Repeat("é", 48))})
-		reports = append(reports, client.OwnReport{Lease: o.Lease})
-	}
-	if refused := jobstest.Must(r.client.ReportOwn(ctx, reports)); len(refused) != len(reports) || errors.Join(refused...) != nil {
-		t.Errorf("a large batch: %v", refused)
-	}
-	if try := jobstest.Must(r.client.Job(ctx, owned[len(owned)-1].ID, 0)).Task.LastTry(); !strings.HasPrefix(try.Host, fmt.Sprint(len(owned)-1)) {
-		t.Errorf("the last job of a large batch: %+v", try)
-	}
+		var tasks []client.Task
+		for i := range 250 { // their hosts exceed the limit on a request's headers
+			tasks = append(tasks, client.Task{Kind: "many", Key: fmt.Sprint(i)})
+		}
+		var reports []client.OwnReport
+		owned := jobstest.Must(r.client.SubmitOwnBatch(ctx, tasks, "w", time.Hour))
+		for i, o := range owned {
+			o.Lease.SetUsage(jobs.Usage{Host: fmt.Sprint(i, strings.Repeat("é", 48))})
+			reports = append(reports, client.OwnReport{Lease: o.Lease})
+		}
+		if refused := jobstest.Must(r.client.ReportOwn(ctx, reports)); len(refused) != len(reports) || errors.Join(refused...) != nil {
+			t.Errorf("a large batch: %v", refused)
+		}
+		if try := jobstest.Must(r.client.Job(ctx, owned[len(owned)-1].ID, 0)).Task.LastTry(); !strings.HasPrefix(try.Host, fmt.Sprint(len(owned)-1)) {
+			t.Errorf("the last job of a large batch: %+v", try)
+		}
+	})
 }

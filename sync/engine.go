@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/sync/gossip"
 	"workmanager/sync/wire"
 )
 
@@ -26,6 +27,8 @@ type Config struct {
 	Dial       func(ctx context.Context, addr, node string) (net.Conn, error)
 	// Muted suppresses gossip once the peer is found. It is for tests, which must all pass without gossip.
 	Muted bool
+	// GossipTransport, if not nil, replaces the sockets of gossip. It is for tests.
+	GossipTransport gossip.Transport
 	// Protocol, if not zero, lowers the announced protocol version. It is for tests.
 	Protocol int
 	// Retention is how long an ended job is kept.

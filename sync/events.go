@@ -48,6 +48,7 @@ func (g *gossiper) Gossip(bind string) error {
 	agent, err := gossip.New(gossip.Config{
 		Node: g.me.Node, Cluster: g.me.Cluster, Boot: g.me.Boot, Store: g.me.Store, Schema: g.me.Schema,
 		Bind: bind, API: g.cfg.API, Join: g.cfg.Join, Head: g.store.Head, Keys: g.cfg.GossipKeys, Log: g.mon.log,
+		Transport: g.cfg.GossipTransport,
 	}, g)
 	if err != nil {
 		return fmt.Errorf("gossip at %s: %w", bind, err)

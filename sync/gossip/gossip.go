@@ -44,19 +44,22 @@ const (
 	conflictDelay = 5 * time.Second
 )
 
+// Transport is the network of an Agent.
+type Transport = memberlist.Transport
+
 // Config configures the gossip of a node. Boot identifies this start of the process, and Store the
 // database.
 type Config struct {
 	Node, Cluster string
 	Boot, Store   jobs.ID // the first 8 bytes of each ID must be unique
 	Schema        int
-	Bind          string               // host:port to listen on; port 0 picks a free port
-	Advertise     string               // host, or host:port, at which peers reach Bind; "" means detect
-	API           string               // host:port of the API; without a specific host, peers use this node's gossip IP
-	Join          []string             // possible addresses of the peer's gossip, host:port
-	Keys          [][]byte             // 32 bytes each, the first for sending; none disables encryption, for loopback only
-	Head          func() jobs.LSeq     // the newest position in this node's feed; optional, must not block
-	Transport     memberlist.Transport // nil: UDP and TCP at Bind
+	Bind          string           // host:port to listen on; port 0 picks a free port
+	Advertise     string           // host, or host:port, at which peers reach Bind; "" means detect
+	API           string           // host:port of the API; without a specific host, peers use this node's gossip IP
+	Join          []string         // possible addresses of the peer's gossip, host:port
+	Keys          [][]byte         // 32 bytes each, the first for sending; none disables encryption, for loopback only
+	Head          func() jobs.LSeq // the newest position in this node's feed; optional, must not block
+	Transport     Transport        // nil: UDP and TCP at Bind
 	Log           *slog.Logger
 }
 

@@ -1,4 +1,4 @@
-// Package memnet is an in-memory network for memberlist, for tests. It lets
+// Package memnet is an in-memory network for memberlist and HTTP, for tests. It lets
 // nodes gossip inside a testing/synctest bubble, where a real socket would stop
 // virtual time and memberlist's own MockTransport leaks goroutines: its
 // unbuffered sends block for ever once the receiver has shut down.
