@@ -4,11 +4,16 @@ package nodetest
 import (
 	"cmp"
 	"context"
+	"net"
+	"net/http"
 	"sync"
 	"testing"
+	"time"
 
 	"workmanager/jobs/store/dbtest"
 	"workmanager/node"
+	"workmanager/node/internal/hooks"
+	"workmanager/sync/memnet"
 )
 
 // Node is a running node.
@@ -24,6 +29,33 @@ type Node struct {
 // a copy of a migrated database. Unless parts has a StoreDSN, SQLite does not sync.
 func Start(tb testing.TB, parts node.Parts, changes ...func(*node.Config)) *Node {
 	tb.Helper()
+	return run(tb, open(tb, parts, changes...))
+}
+
+// StartVirtual is like Start for a synctest bubble, where a socket would stop the clock. Only the
+// returned transport reaches the node.
+func StartVirtual(tb testing.TB) (*Node, *http.Transport) {
+	tb.Helper()
+	n := open(tb, node.Parts{})
+
+	inside := hooks.InsideOf(n)
+	socket := *inside.Listener
+	pipes := memnet.NewListener(socket.Addr())
+	*inside.Listener = inside.API.Listener(pipes, false)
+
+	transport := &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return pipes.Dial(ctx) },
+	}
+	tb.Cleanup(func() {
+		_ = socket.Close() // it has only reserved the address
+		transport.CloseIdleConnections()
+		time.Sleep(time.Minute) // net/http lingers before it closes a connection
+	})
+	return run(tb, n), transport
+}
+
+func open(tb testing.TB, parts node.Parts, changes ...func(*node.Config)) *node.Node {
+	tb.Helper()
 	cfg := node.Default()
 	cfg.Listen, cfg.DataDir, cfg.Workers = "127.0.0.1:0", dbtest.Dir(tb), 0
 	for _, change := range changes {
@@ -34,13 +66,17 @@ func Start(tb testing.TB, parts node.Parts, changes ...func(*node.Config)) *Node
 	if err != nil {
 		tb.Fatal(err)
 	}
+	return n
+}
+
+func run(tb testing.TB, n *node.Node) *Node {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
 	stop := sync.OnceFunc(func() {
 		cancel()
 		if err := <-ended; err != nil {
-			tb.Errorf("node %s: %v", cfg.Name, err)
+			tb.Errorf("node at %s: %v", n.Addr(), err)
 		}
 	})
 	tb.Cleanup(stop)

@@ -72,26 +72,27 @@ func TestReportOwn_marksOnlyUnstartedReleases(t *testing.T) {
 }
 
 func TestServe_releasedPrefetchKeepsItsPlaceAndFirstAttempt(t *testing.T) {
-	c := newNodeClient(t)
-	var ids []jobs.ID
-	for range 60 {
-		ids = append(ids, submitToK(t, c, client.Task{}))
-	}
-	next := 0
-	startServe(t, c, client.ServeOptions{Concurrency: 1}, func(_ context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
-		if job.ID != ids[next] {
-			t.Errorf("job %s runs in the place of number %d", job.ID, next)
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		var ids []jobs.ID
+		for range 60 {
+			ids = append(ids, submitToK(t, c, client.Task{}))
 		}
-		next++
-		if job.Attempt != 1 {
-			t.Errorf("job %s first runs as attempt %d", job.ID, job.Attempt)
+		next := 0
+		startServe(t, c, client.ServeOptions{Concurrency: 1}, func(_ context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
+			if job.ID != ids[next] {
+				t.Errorf("job %s runs in the place of number %d", job.ID, next)
+			}
+			next++
+			if job.Attempt != 1 {
+				t.Errorf("job %s first runs as attempt %d", job.ID, job.Attempt)
+			}
+			if job.ID == ids[30] {
+				time.Sleep(300 * time.Millisecond) // longer than a prefetched job waits
+			}
+			return nil, nil
+		})
+		for _, id := range ids {
+			awaitView(t, c, id, isCompleted)
 		}
-		if job.ID == ids[30] {
-			time.Sleep(300 * time.Millisecond) // longer than a prefetched job waits
-		}
-		return nil, nil
 	})
-	for _, id := range ids {
-		awaitView(t, c, id, isCompleted)
-	}
 }

@@ -4,4 +4,4 @@ import "time"
 
 var ServeWorker = serveWorker
 
-func init() { stuckLimit = 2 * time.Second }
+func init() { oldNodeTimeout = time.Minute }

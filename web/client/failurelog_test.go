@@ -55,30 +55,31 @@ func levelsOf(log *jobstest.Buffer, id jobs.ID) string {
 }
 
 func TestServe_logsEachFailedAttemptOnce(t *testing.T) {
-	c := newNodeClient(t)
-	var log jobstest.Buffer
-	startServe(t, c, client.ServeOptions{Concurrency: 4, Log: slog.New(slog.NewTextHandler(&log, nil))}, actOnName)
-	for _, tc := range []struct {
-		task client.Task
-		want string
-	}{
-		{client.Task{Name: "succeed", Delay: -time.Hour}, ""},
-		{client.Task{Name: "snooze", Retries: -1}, ""},
-		{client.Task{Name: "error", Retries: -1}, "ERROR"},
-		{client.Task{Name: "retry", Retries: 1}, "WARN ERROR"},
-		{client.Task{Name: "permanent", Retries: 5}, "ERROR"},
-		{client.Task{Name: "panic", Retries: -1}, "ERROR"},
-		{client.Task{Name: "hang", Retries: -1, Needs: client.Needs{Timeout: time.Second}}, "ERROR"},
-	} {
-		id := submitToK(t, c, tc.task)
-		awaitView(t, c, id, func(v jobs.View) bool { return v.Ended() })
-		if got := levelsOf(&log, id); got != tc.want {
-			t.Errorf("%s: logged %q, want %q", tc.task.Name, got, tc.want)
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		var log jobstest.Buffer
+		startServe(t, c, client.ServeOptions{Concurrency: 4, Log: slog.New(slog.NewTextHandler(&log, nil))}, actOnName)
+		for _, tc := range []struct {
+			task client.Task
+			want string
+		}{
+			{client.Task{Name: "succeed", Delay: -time.Hour}, ""},
+			{client.Task{Name: "snooze", Retries: -1}, ""},
+			{client.Task{Name: "error", Retries: -1}, "ERROR"},
+			{client.Task{Name: "retry", Retries: 1}, "WARN ERROR"},
+			{client.Task{Name: "permanent", Retries: 5}, "ERROR"},
+			{client.Task{Name: "panic", Retries: -1}, "ERROR"},
+			{client.Task{Name: "hang", Retries: -1, Needs: client.Needs{Timeout: time.Second}}, "ERROR"},
+		} {
+			id := submitToK(t, c, tc.task)
+			awaitView(t, c, id, func(v jobs.View) bool { return v.Ended() })
+			if got := levelsOf(&log, id); got != tc.want {
+				t.Errorf("%s: logged %q, want %q", tc.task.Name, got, tc.want)
+			}
 		}
-	}
-	if text := log.String(); strings.Count(text, " stack=") != 1 || !strings.Contains(text, "actOnName") {
-		t.Errorf("the log lacks the stack of the one panic:\n%s", text)
-	}
+		if text := log.String(); strings.Count(text, " stack=") != 1 || !strings.Contains(text, "actOnName") {
+			t.Errorf("the log lacks the stack of the one panic:\n%s", text)
+		}
+	})
 }
 
 func TestWork_logsAFailureUnderTheDefaultName(t *testing.T) {

@@ -20,12 +20,11 @@ var ErrOldNode = errors.New("the node runs an earlier release without this featu
 // ErrCannotSort means that the node's release ignores Search.Sort.
 var ErrCannotSort = errors.New("the node runs an earlier release that cannot sort jobs; upgrade it")
 
-const (
-	// oldNodeTime is how long a client avoids a route that the nodes lack.
-	oldNodeTime = time.Minute
-	// oldNodeTimeout bounds how long probeRelease waits for a hung node.
-	oldNodeTimeout = time.Second
-)
+// oldNodeTime is how long a client avoids a route that the nodes lack.
+const oldNodeTime = time.Minute
+
+// oldNodeTimeout bounds how long probeRelease waits for a hung node. Tests lengthen it.
+var oldNodeTimeout = time.Second
 
 // isMissingRoute reports whether err means that the node does not have the route.
 func isMissingRoute(err error) bool {

@@ -16,8 +16,8 @@ var ErrStuck = errors.New("all handlers are stuck beyond their timeouts")
 // stuckGrace is how long a handler may take to return after its timeout before it counts as stuck.
 const stuckGrace = time.Second
 
-// stuckLimit is how long all slots may be stuck. Tests shorten it.
-var stuckLimit = time.Minute
+// stuckLimit is how long all slots may be stuck.
+const stuckLimit = time.Minute
 
 type handlerResult struct {
 	output *spool

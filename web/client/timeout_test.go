@@ -39,12 +39,13 @@ func goUntilCleanup(t *testing.T, f func()) {
 
 // freezingTransport holds back the response to a request for jobs, as if the worker were frozen.
 type freezingTransport struct {
+	next   http.RoundTripper
 	freeze func()
 	thawed <-chan struct{}
 }
 
 func (f freezingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := http.DefaultTransport.RoundTrip(r)
+	resp, err := f.next.RoundTrip(r)
 	if strings.HasPrefix(r.URL.Path, "/v1/work/") {
 		f.freeze()
 		<-f.thawed
@@ -57,15 +58,16 @@ func TestTimeout_silentWorkerLosesItsLease(t *testing.T) {
 	t.Parallel()
 	for name, loop := range workerLoops {
 		t.Run(name, func(t *testing.T) {
-			c := newNodeClient(t)
-			frozen, freeze := context.WithCancel(t.Context())
-			defer freeze()
-			silent := &client.Client{URLs: c.URLs, HTTP: &http.Client{Transport: freezingTransport{freeze, t.Context().Done()}}}
-			id := submitToK(t, c, client.Task{Retries: -1, Needs: client.Needs{Timeout: time.Second}})
-			goUntilCleanup(t, func() { loop(t.Context(), silent, 2*time.Second, succeed) })
-			<-frozen.Done()
-			startServe(t, c, client.ServeOptions{Worker: "second"}, succeed)
-			awaitView(t, c, id, isCompleted)
+			inVirtualTime(t, func(t *testing.T, c *client.Client) {
+				frozen, freeze := context.WithCancel(t.Context())
+				defer freeze()
+				silent := &client.Client{URLs: c.URLs, HTTP: &http.Client{Transport: freezingTransport{c.HTTP.Transport, freeze, t.Context().Done()}}}
+				id := submitToK(t, c, client.Task{Retries: -1, Needs: client.Needs{Timeout: time.Second}})
+				goUntilCleanup(t, func() { loop(t.Context(), silent, 2*time.Second, succeed) })
+				<-frozen.Done()
+				startServe(t, c, client.ServeOptions{Worker: "second"}, succeed)
+				awaitView(t, c, id, isCompleted)
+			})
 		})
 	}
 }
@@ -74,78 +76,82 @@ func TestTimeout_workerFailsAHandlerThatDoesNotReturn(t *testing.T) {
 	t.Parallel()
 	for name, loop := range workerLoops {
 		t.Run(name, func(t *testing.T) {
-			c := newNodeClient(t)
-			id := submitToK(t, c, client.Task{Retries: -1, Needs: client.Needs{Timeout: time.Second}})
-			contextEnded := make(chan struct{})
-			goUntilCleanup(t, func() {
-				loop(t.Context(), c, time.Hour, func(ctx context.Context, _ io.Reader, _ client.Leased) (io.Reader, error) {
-					<-ctx.Done()
-					close(contextEnded) // panics if the job runs twice
-					<-t.Context().Done()
-					return strings.NewReader("late"), nil
+			inVirtualTime(t, func(t *testing.T, c *client.Client) {
+				id := submitToK(t, c, client.Task{Retries: -1, Needs: client.Needs{Timeout: time.Second}})
+				contextEnded := make(chan struct{})
+				goUntilCleanup(t, func() {
+					loop(t.Context(), c, time.Hour, func(ctx context.Context, _ io.Reader, _ client.Leased) (io.Reader, error) {
+						<-ctx.Done()
+						close(contextEnded) // panics if the job runs twice
+						<-t.Context().Done()
+						return strings.NewReader("late"), nil
+					})
 				})
+				awaitView(t, c, id, hasTimedOut)
+				select {
+				case <-contextEnded:
+				case <-time.After(20 * time.Second):
+					t.Error("the handler's context has not ended")
+				}
 			})
-			awaitView(t, c, id, hasTimedOut)
-			select {
-			case <-contextEnded:
-			case <-time.After(20 * time.Second):
-				t.Error("the handler's context has not ended")
-			}
 		})
 	}
 }
 
 func TestServe_stuckHandlerFreesItsSlotWhenItReturns(t *testing.T) {
-	c := newNodeClient(t)
-	unstuck, unstick := context.WithCancel(t.Context())
-	defer unstick()
-	// One slot stays occupied without being stuck, so that Serve does not give up.
-	startServe(t, c, client.ServeOptions{Concurrency: 2}, func(ctx context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
-		switch job.Name {
-		case "long":
-			<-ctx.Done()
-		case "stuck":
-			<-unstuck.Done()
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		unstuck, unstick := context.WithCancel(t.Context())
+		defer unstick()
+		// One slot stays occupied without being stuck, so that Serve does not give up.
+		startServe(t, c, client.ServeOptions{Concurrency: 2}, func(ctx context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
+			switch job.Name {
+			case "long":
+				<-ctx.Done()
+			case "stuck":
+				<-unstuck.Done()
+			}
+			return nil, nil
+		})
+		submitToK(t, c, client.Task{Name: "long"})
+		stuck := submitToK(t, c, client.Task{Name: "stuck", Retries: -1, Needs: client.Needs{Timeout: time.Second}})
+		awaitView(t, c, stuck, hasTimedOut)
+		next := submitToK(t, c, client.Task{})
+		if v, err := c.Job(t.Context(), next, 200*time.Millisecond); err != nil || v.State() != jobs.StateQueued {
+			t.Errorf("while no slot is free the next job is %s, %v; want queued", v.State(), err)
 		}
-		return nil, nil
+		unstick()
+		awaitView(t, c, next, isCompleted)
+		awaitView(t, c, stuck, hasTimedOut)
 	})
-	submitToK(t, c, client.Task{Name: "long"})
-	stuck := submitToK(t, c, client.Task{Name: "stuck", Retries: -1, Needs: client.Needs{Timeout: time.Second}})
-	awaitView(t, c, stuck, hasTimedOut)
-	next := submitToK(t, c, client.Task{})
-	if v, err := c.Job(t.Context(), next, 200*time.Millisecond); err != nil || v.State() != jobs.StateQueued {
-		t.Errorf("while no slot is free the next job is %s, %v; want queued", v.State(), err)
-	}
-	unstick()
-	awaitView(t, c, next, isCompleted)
-	awaitView(t, c, stuck, hasTimedOut)
 }
 
 // stallingTransport never answers a request for a job's input.
-type stallingTransport struct{}
+type stallingTransport struct{ next http.RoundTripper }
 
-func (stallingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s stallingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if strings.HasSuffix(r.URL.Path, "/input") {
 		<-r.Context().Done()
 	}
-	return http.DefaultTransport.RoundTrip(r)
+	return s.next.RoundTrip(r)
 }
 
 func TestServe_stalledDownloadTimesOut(t *testing.T) {
-	c := newNodeClient(t)
-	id := submitToK(t, c, client.Task{Input: client.Bytes(make([]byte, 2<<20)), Retries: -1, Needs: client.Needs{Timeout: time.Second}})
-	stalled := &client.Client{URLs: c.URLs, HTTP: &http.Client{Transport: stallingTransport{}}}
-	startServe(t, stalled, client.ServeOptions{}, succeed)
-	awaitView(t, c, id, hasTimedOut)
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		id := submitToK(t, c, client.Task{Input: client.Bytes(make([]byte, 2<<20)), Retries: -1, Needs: client.Needs{Timeout: time.Second}})
+		stalled := &client.Client{URLs: c.URLs, HTTP: &http.Client{Transport: stallingTransport{c.HTTP.Transport}}}
+		startServe(t, stalled, client.ServeOptions{}, succeed)
+		awaitView(t, c, id, hasTimedOut)
+	})
 }
 
 func TestTake_leavesTheTimeoutToTheNode(t *testing.T) {
-	c := newNodeClient(t)
-	id := submitToK(t, c, client.Task{Retries: -1, Needs: client.Needs{Timeout: time.Second}})
-	taken, err := c.Take(t.Context(), "k", client.WorkOptions{Wait: time.Minute})
-	if taken == nil {
-		t.Fatalf("Take = nil, %v", err)
-	}
-	defer taken.Close()
-	awaitView(t, c, id, hasTimedOut)
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		id := submitToK(t, c, client.Task{Retries: -1, Needs: client.Needs{Timeout: time.Second}})
+		taken, err := c.Take(t.Context(), "k", client.WorkOptions{Wait: time.Minute})
+		if taken == nil {
+			t.Fatalf("Take = nil, %v", err)
+		}
+		defer taken.Close()
+		awaitView(t, c, id, hasTimedOut)
+	})
 }
