@@ -81,7 +81,7 @@ func walkHistory(p *virtualPair) {
 		}
 	}
 	w.awaitDeletion()
-	due := w.slowClock().Add(-5 * time.Second).Minute() // the virtual time starts at midnight
+	due := w.slowClock().Add(-5 * time.Second).UTC().Minute() // the virtual time starts at midnight UTC
 	w.require(w.slots >= due, "%d of %d slots have run", w.slots, due)
 }
 

@@ -24,7 +24,11 @@ type placementCase struct {
 	retries       int
 	minWorkers    int
 
-	wantWorkers int // how many get jobs in the second half of the stream
+	// Workers take turns only within a node, and the nodes race for each job. So equal shares are certain only if all
+	// workers stay at one node.
+	isAtOneNode bool
+
+	maxWorkers int // how many may get jobs in the second half of the stream; at one node, they get equal shares
 }
 
 const (
@@ -36,16 +40,17 @@ func TestPrograms_fleetWorkersAreFilledOneAfterAnother(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	for seed, c := range []placementCase{
-		{name: "after a burst", gap: 410 * ms, duration: 1000 * ms, burst: 20, wantWorkers: 1},
-		{name: "load for two", gap: 410 * ms, duration: 2300 * ms, burst: 16, wantWorkers: 2},
-		{name: "short jobs", gap: 130 * ms, duration: 5 * ms, wantWorkers: 1},
-		{name: "sparse jobs", gap: 5300 * ms, duration: 5 * ms, wantWorkers: 1},
-		{name: "some bad jobs", gap: 410 * ms, duration: 1000 * ms, badEvery: 4, wantWorkers: 1},
-		{name: "broken worker", gap: 410 * ms, duration: 5 * ms, isBroken: true, wantWorkers: 1},
-		{name: "broken worker and retries", gap: 410 * ms, duration: 1000 * ms, isBroken: true, retries: 1, wantWorkers: 1},
-		{name: "other workers take turns", gap: 410 * ms, duration: 1000 * ms, isOutside: true, wantWorkers: 4},
-		{name: "all are kept", gap: 410 * ms, duration: 1000 * ms, minWorkers: 4, wantWorkers: 4},
-		{name: "three are kept", gap: 410 * ms, duration: 1000 * ms, burst: 20, minWorkers: 3, wantWorkers: 3},
+		{name: "after a burst", gap: 410 * ms, duration: 1000 * ms, burst: 20, maxWorkers: 1},
+		{name: "load for two", gap: 410 * ms, duration: 2300 * ms, burst: 16, maxWorkers: 2},
+		{name: "short jobs", gap: 130 * ms, duration: 5 * ms, maxWorkers: 1},
+		{name: "sparse jobs", gap: 5300 * ms, duration: 5 * ms, maxWorkers: 1},
+		{name: "some bad jobs", gap: 410 * ms, duration: 1000 * ms, badEvery: 4, maxWorkers: 1},
+		{name: "broken worker", gap: 410 * ms, duration: 5 * ms, isBroken: true, maxWorkers: 1},
+		{name: "broken worker and retries", gap: 410 * ms, duration: 1000 * ms, isBroken: true, retries: 1, maxWorkers: 1},
+		{name: "other workers take turns", gap: 410 * ms, duration: 1000 * ms, isOutside: true, isAtOneNode: true, maxWorkers: 4},
+		{name: "all are kept", gap: 410 * ms, duration: 1000 * ms, minWorkers: 4, isAtOneNode: true, maxWorkers: 4},
+		{name: "three are kept", gap: 410 * ms, duration: 1000 * ms, burst: 20, minWorkers: 3, isAtOneNode: true, maxWorkers: 3},
+		{name: "both nodes keep the same three", gap: 410 * ms, duration: 1000 * ms, minWorkers: 3, maxWorkers: 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := runVirtualPair(t, seed, func(p *virtualPair) { c.run(t, p) })
@@ -109,7 +114,13 @@ func (c *placementCase) run(t *testing.T, p *virtualPair) {
 	}
 	meanWait := waited / (placedJobs / 2)
 	t.Logf("jobs by worker: %v; mean wait: %v; failed: %d", used, meanWait, failed)
-	p.require(len(used) == c.wantWorkers, "%d workers got jobs, want %d", len(used), c.wantWorkers)
+	p.require(len(used) <= c.maxWorkers, "%d workers got jobs, want at most %d", len(used), c.maxWorkers)
+	if c.isAtOneNode {
+		share := placedJobs / 2 / c.maxWorkers
+		for worker, count := range used {
+			p.require(count == share, "%s got %d jobs, want %d", worker, count, share)
+		}
+	}
 	p.require(meanWait < 75*time.Millisecond, "the jobs wait too long")
 	p.require(!c.isBroken || failed <= 6, "the broken worker failed more than three jobs at each node")
 	p.require(c.retries == 0 || failed == 0, "a retry went to the broken worker")
@@ -130,6 +141,9 @@ func (c *placementCase) work(ctx context.Context, p *virtualPair, index int) {
 		busy <- struct{}{} // waits for a free slot
 		<-busy
 		n := p.nodes()[at%2]
+		if c.isAtOneNode {
+			n = p.x
+		}
 		query := jobs.LeaseQuery{Worker: name, TTL: time.Minute, Wait: 5 * time.Second, Max: placementSlots - len(busy)}
 		leases, _ := n.tasks.Dispatcher.LeaseMany(ctx, query) // an error counts as an empty poll
 		if len(leases) == 0 {
