@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"runtime"
 	"slices"
 	"strings"
@@ -57,6 +58,7 @@ func newVerifier(t *testing.T, rate float64) (*Verifier, *fakeHost, *strings.Bui
 func TestSample_followsConfiguredRate(t *testing.T) {
 	for name, n := range map[string]uint64{"short jobs": 1000, "long ones": 5e6, "beyond the bound": 1 << 40} {
 		v, _, _ := newVerifier(t, 0.01)
+		v.rand = rand.New(rand.NewPCG(1, 0))
 		v.worker("w").checks = initialChecks
 		drawn, all := 0.0, 0.0
 		for range 20_000 {
@@ -148,11 +150,33 @@ func TestVerifier_memoryIsBounded(t *testing.T) {
 	}
 	st := v.Status()
 	if len(v.suspects) > maxSuspects || st.Disputed > maxDisputes || len(v.byJob) > maxSuspects+maxDisputes || len(st.Alarms) > maxAlarms ||
-		len(st.Quarantined) > maxListedQuarantines || len(v.rows) > jobs.MaxQuarantines || len(v.marks) > maxMarks || len(v.workers) > maxRecords {
+		len(st.Quarantined) > maxListedQuarantines || len(v.rows) > jobs.MaxQuarantines || len(v.workers) > maxRecords {
 		t.Errorf("suspects %d, disputes %d, known %d, workers %d", len(v.suspects), st.Disputed, len(v.byJob), len(v.workers))
 	}
 	if st.Skipped == 0 {
 		t.Error("no check was counted as skipped")
+	}
+}
+
+func TestMarks_onlyKnownJobsChangeAtTheLimit(t *testing.T) {
+	jobstest.SkipIfRace(t)
+	v, _, _ := newVerifier(t, 0)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	nthID := func(n int) jobs.ID { return jobs.ID{byte(n), byte(n >> 8), byte(n >> 16)} }
+
+	for n := range maxMarks + 1 {
+		v.mark(store.Doubt{ID: nthID(n)})
+	}
+	v.unmark(nthID(maxMarks + 1))
+	if len(v.marks) != maxMarks || v.skipped.Load() != 1 {
+		t.Errorf("%d marks and %d skipped checks, want %d and 1", len(v.marks), v.skipped.Load(), maxMarks)
+	}
+
+	v.mark(store.Doubt{ID: nthID(0), Disputed: true})
+	v.unmark(nthID(1))
+	if first, second := v.marks[nthID(0)].kind, v.marks[nthID(1)].kind; first != markDisputed || second != markClear {
+		t.Errorf("the changed marks are %d and %d, want %d and %d", first, second, markDisputed, markClear)
 	}
 }
 
