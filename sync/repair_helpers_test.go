@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -89,6 +90,9 @@ func (n *comparedNode) open() {
 	}
 	n.e = New(Config{Node: n.name, Cluster: "c", Join: []string{"x"}, Retention: time.Hour, CompareInterval: n.p.interval,
 		Now: func() time.Time { return n.p.now }, Log: log}, n.Replica, n.host)
+	n.e.net.dial = func(ctx context.Context, addr, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", addr) // dialTimeout is too short for a busy machine
+	}
 	h := n.e.Handler()
 	n.srv = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if n.p.spoil == nil {

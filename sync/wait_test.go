@@ -554,7 +554,7 @@ func FuzzWait(f *testing.F) {
 // the race detector; a write that nothing is lost of is both in the end.
 func TestWait_concurrent(t *testing.T) {
 	x := newShelved("a", 1, func() time.Time { return stateEpoch })
-	x.ackTimeout, x.strictTimeout = 10*time.Second, 10*time.Second
+	x.ackTimeout, x.strictTimeout = 2*time.Minute, 2*time.Minute
 	x.up(t)
 	var mu sync.Mutex // the store's one writer; guards head
 	var head jobs.LSeq

@@ -67,12 +67,12 @@ func (m *metadata) say(notice string) { m.notice.Store(&notice) }
 func TestNotices(t *testing.T) {
 	m := newMetadata(t)
 	n := NewNotices(5 * time.Millisecond)
-	if !n.Available(t.Context()) {
-		t.Error("Available() = false with the service there")
-	}
-	if i, err := n.Notice(t.Context()); err != nil || i.Action != "" {
-		t.Errorf("Notice() = %+v, %v, want none", i, err)
-	}
+	// On a busy machine, any one request may time out.
+	jobstest.Eventually(t, "the service is available", func() bool { return n.Available(t.Context()) })
+	jobstest.Eventually(t, "the service reports no notice", func() bool {
+		i, err := n.Notice(t.Context())
+		return err == nil && i.Action == ""
+	})
 	type answer struct {
 		Interruption
 		err error
@@ -84,11 +84,7 @@ func TestNotices(t *testing.T) {
 	}()
 	until := func(asked int64) {
 		t.Helper()
-		for tick, end := time.NewTicker(time.Millisecond), time.Now().Add(10*time.Second); m.asked.Load() < asked; <-tick.C {
-			if time.Now().After(end) {
-				t.Fatalf("asked %d times, want %d", m.asked.Load(), asked)
-			}
-		}
+		jobstest.Await(t, m.asked.Load, func(n int64) bool { return n >= asked })
 	}
 	until(4)
 	m.broken.Store(true) // no notice

@@ -14,7 +14,8 @@ import (
 
 func TestHold_reservesResultsUntilReleaseOrExpiry(t *testing.T) {
 	var ahead atomic.Int64
-	s := open(t, store.Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
+	start := time.Now()
+	s := open(t, store.Options{Now: func() time.Time { return start.Add(time.Duration(ahead.Load())) }})
 	mustEnqueue(t, s, storetest.HashJobs(t, 3000, 1))
 	hold := func(top, want int) store.Held {
 		t.Helper()
@@ -57,7 +58,8 @@ func TestHold_reservesResultsUntilReleaseOrExpiry(t *testing.T) {
 }
 
 func TestHold_concurrentPullsMarkEachResultOnce(t *testing.T) {
-	s := open(t, store.Options{DSN: "&_pragma=synchronous(OFF)"})
+	now := time.Now() // no hold expires
+	s := open(t, store.Options{DSN: "&_pragma=synchronous(OFF)", Now: func() time.Time { return now }})
 	const rounds, each = 12, 100
 	var mu sync.Mutex
 	times := map[jobs.ID]int{}

@@ -32,15 +32,16 @@ func dropBallast(t *testing.T, dir string) {
 func checkReclaimsAll(t *testing.T, s *store.Store) {
 	t.Helper()
 	var left int64
-	for range 5 { // a call has a time limit
+	isReclaimed := func() bool {
 		if err := s.JobTable.Reclaim(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if left = s.JobTable.Usage().Reusable; left < 512<<10 {
-			return
-		}
+		left = s.JobTable.Usage().Reusable
+		return left < 512<<10 || t.Failed()
 	}
-	t.Errorf("the file keeps %d bytes of free pages", left)
+	if !jobstest.Poll(2*time.Minute, isReclaimed) { // a call has a time limit
+		t.Errorf("the file keeps %d bytes of free pages", left)
+	}
 }
 
 // oldDatabase returns a data directory whose file has no auto_vacuum, as in 0.9.0.

@@ -49,6 +49,7 @@ func (k *taskStore) open() {
 
 // expire ends the leases, retry delays and blobs that are due.
 func (k *taskStore) expire() error {
+	k.Leases.TakeOutage() // a commit that was slow in real time must not postpone an expiry
 	return errors.Join(k.Leases.ExpireLeases(k.t.Context(), k.LeaseTime()), k.Leases.ExpireBlobs(k.t.Context(), k.now))
 }
 

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -715,16 +716,18 @@ func TestFailures_samplesRetryingJobs(t *testing.T) {
 }
 
 func TestAct_rescheduleIsUnavailableWhileBehind(t *testing.T) {
-	n := taskstest.Open(t, t.TempDir(), store.Options{Now: time.Now}, tasks.Config{})
-	t.Cleanup(func() { _ = n.Store.Close() })
-	// This engine never runs, so it never reads its peer's feed.
-	n.Commit.Pair = peersync.New(peersync.Config{Node: "a", Join: []string{"127.0.0.1:0"}, Now: time.Now}, n.Store.Replica, nil)
-	b := New(Config{Store: n.Store.Parts, Commit: n.Commit, Queue: n.Queue})
-	q := jobs.ListQuery{State: jobs.StateQueued, Filter: &jobs.Filter{Waiting: jobs.WaitRetrying}}
-	for _, isDry := range []bool{true, false} {
-		a, err := b.Act(t.Context(), api.ActionRequest{Do: api.DoReschedule, DryRun: isDry}, nil, q)
-		if jobs.CodeOf(err) != jobs.CodeUnavailable {
-			t.Errorf("dry run %t: %+v, %v; want the code unavailable", isDry, a, err)
+	synctest.Test(t, func(t *testing.T) { // Act returns the error only within actionWait
+		n := taskstest.Open(t, t.TempDir(), store.Options{Now: time.Now}, tasks.Config{})
+		t.Cleanup(func() { _ = n.Store.Close() })
+		// This engine never runs, so it never reads its peer's feed.
+		n.Commit.Pair = peersync.New(peersync.Config{Node: "a", Join: []string{"127.0.0.1:0"}, Now: time.Now}, n.Store.Replica, nil)
+		b := New(Config{Store: n.Store.Parts, Commit: n.Commit, Queue: n.Queue})
+		q := jobs.ListQuery{State: jobs.StateQueued, Filter: &jobs.Filter{Waiting: jobs.WaitRetrying}}
+		for _, isDry := range []bool{true, false} {
+			a, err := b.Act(t.Context(), api.ActionRequest{Do: api.DoReschedule, DryRun: isDry}, nil, q)
+			if jobs.CodeOf(err) != jobs.CodeUnavailable {
+				t.Errorf("dry run %t: %+v, %v; want the code unavailable", isDry, a, err)
+			}
 		}
-	}
+	})
 }

@@ -38,6 +38,8 @@ func TestTimeline_followsChangesOfCachedRun(t *testing.T) {
 	if got := f.wantAttempts(api.AttemptCounts{Completed: 4, Failed: 1, Running: 1}).Failures; len(got) != 1 || !got[0].Retried {
 		t.Errorf("failures = %+v, want a retried job", got)
 	}
+	f.Store.Leases.TakeOutage() // a commit that was slow in real time must not extend the lease
+
 	for range 10 { // after a larger step the node would extend the lease
 		f.now = f.now.Add(time.Second / 4)
 		jobstest.Must(0, f.tasks.Step(t.Context()))

@@ -3,6 +3,7 @@ package queue
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -85,22 +86,24 @@ func TestExpire_keepsThePartOfAnOldBurstThatFits(t *testing.T) {
 func TestExpire_shrinksTheFile(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	t.Parallel()
-	var years atomic.Int64
-	q := openQueue(t, t.TempDir(), func(o *store.Options, cfg *Config) {
-		o.Now = func() time.Time { return time.Now().AddDate(int(years.Load()), 0, 0) }
-		o.StatDisk = func(string) (disk.Space, error) { return disk.Space{Free: 3 << 20, Total: 3 << 20}, nil }
-		o.DSN += "&_pragma=wal_autocheckpoint(20)"
-		cfg.Now = o.Now
+	synctest.Test(t, func(t *testing.T) { // the release of pages has a time limit
+		var years atomic.Int64
+		q := openQueue(t, t.TempDir(), func(o *store.Options, cfg *Config) {
+			o.Now = func() time.Time { return time.Now().AddDate(int(years.Load()), 0, 0) }
+			o.StatDisk = func(string) (disk.Space, error) { return disk.Space{Free: 3 << 20, Total: 3 << 20}, nil }
+			o.DSN += "&_pragma=wal_autocheckpoint(20)"
+			cfg.Now = o.Now
+		})
+		if _, err := q.Cancel(t.Context(), jobstest.Enqueue(t, q, 2000, 0), false, jobs.AckDefault); err != nil {
+			t.Fatal(err)
+		}
+		before := q.store.JobTable.Usage().Used
+		years.Store(1)
+		if err := q.Expire(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if u := q.store.JobTable.Usage(); u.Used+u.Reusable > before/2 {
+			t.Errorf("the file has %d bytes, want at most half of %d", u.Used+u.Reusable, before)
+		}
 	})
-	if _, err := q.Cancel(t.Context(), jobstest.Enqueue(t, q, 2000, 0), false, jobs.AckDefault); err != nil {
-		t.Fatal(err)
-	}
-	before := q.store.JobTable.Usage().Used
-	years.Store(1)
-	if err := q.Expire(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if u := q.store.JobTable.Usage(); u.Used+u.Reusable > before/2 {
-		t.Errorf("the file has %d bytes, want at most half of %d", u.Used+u.Reusable, before)
-	}
 }

@@ -139,6 +139,9 @@ func (f *fixture) mustEnd(l *jobs.TaskLease, reason string) {
 
 func (f *fixture) step() {
 	f.t.Helper()
+	if hasFakeClock := !f.clock().IsZero(); hasFakeClock {
+		f.store.Leases.TakeOutage() // a commit that was slow in real time must not extend a lease
+	}
 	jobstest.Check(f.t, f.Step(f.t.Context()))
 }
 

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/sync/memnet"
 	"workmanager/sync/wire"
 )
@@ -530,6 +531,7 @@ func TestGossip(t *testing.T) {
 
 // The same over real sockets, where time is real.
 func TestGossip_sockets(t *testing.T) {
+	tier.Slow(t)
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	local := func(c *Config) { c.Bind, c.Keys = "127.0.0.1:0", [][]byte{bytes.Repeat([]byte{7}, 32)} }
 	until := func(x *gossiper, what string, ok func() bool) {

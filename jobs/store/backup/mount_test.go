@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	diskspace "workmanager/jobs/disk"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/backup"
 	"workmanager/jobs/store/internal/storetest"
@@ -75,6 +76,7 @@ func found(n int, pattern ...string) func() bool {
 // TestBackupKilled kills backups and restores at several points. No partial file gets a final
 // name, and the next attempt or the next start of the node cleans up.
 func TestBackupKilled(t *testing.T) {
+	tier.Slow(t) // a kill must come before the process ends
 	const files, size = 300, 100_000
 	dir, out := storetest.FastDir(t), storetest.FastDir(t)
 	if err := inputs(dir, files, size); err != nil {
