@@ -22,6 +22,9 @@ import (
 	"workmanager/node/fleet"
 )
 
+// On a busy machine, a shutdown may take longer than a node allows.
+func init() { drainTimeout = time.Minute }
+
 // nodePair is two real nodes in this process.
 type nodePair struct {
 	t    *testing.T

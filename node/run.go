@@ -20,13 +20,15 @@ const (
 	// heartbeat is how often the built-in worker renews leases and reports progress. Built-in leases do
 	// not expire, so this only refreshes the progress shown.
 	heartbeat = 500 * time.Millisecond
-	// Timeouts of the steps of a shutdown, which should take under five seconds in all. drainTimeout bounds each wait
-	// for a service to stop. handoverTimeout, counted from the start of the shutdown, bounds the wait for the peer to
+	// Timeouts of the steps of a shutdown, which should take under five seconds in all.
+	// handoverTimeout, counted from the start of the shutdown, bounds the wait for the peer to
 	// read the last rows. serverTimeout then bounds the wait for open requests to finish.
-	drainTimeout    = 2500 * time.Millisecond
 	handoverTimeout = 2 * time.Second
 	serverTimeout   = 1500 * time.Millisecond
 )
+
+// drainTimeout bounds each wait of a shutdown for a service to stop. Tests lengthen it.
+var drainTimeout = 2500 * time.Millisecond
 
 const (
 	// diskThreads is how many threads may wait for the disk at once: the writer and a

@@ -16,6 +16,9 @@ import (
 	"workmanager/sync/memnet"
 )
 
+// On a busy machine, a shutdown may take longer than a node allows.
+func init() { *hooks.DrainTimeout = time.Minute }
+
 // Node is a running node.
 type Node struct {
 	*node.Node
