@@ -26,7 +26,7 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "1cbd74df"
+const lastRelease = "72d05dab"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 // Migrating a million jobs needs about 90 MB of memory.
@@ -37,6 +37,9 @@ const releaseWithoutEarlyDeletion = "35f7402f"
 
 // releaseWithoutOneQueue is the last release whose nodes each order their own hash jobs.
 const releaseWithoutOneQueue = "907c9abd"
+
+// releaseWithoutHold is the last release that delivers doubted results.
+const releaseWithoutHold = "1cbd74df"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -99,6 +102,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{releaseWithoutFairKinds, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutEarlyDeletion, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutOneQueue, releaseFeatures, []string{"--keep-inputs"}},
+		{releaseWithoutHold, releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.commit, func(t *testing.T) {
 			t.Parallel()

@@ -3,18 +3,22 @@
 package e2e
 
 import (
+	"database/sql"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 )
 
 // releasesWithRun are the releases that have `run`, oldest first. Each has an archive in testdata/run_state.
-var releasesWithRun = []string{"fdbaff22", "a0b27308", "facb47ac", "26caa0c4", "ef5a8a64", "8b53eec8", "35f7402f", "907c9abd", "1cbd74df"}
+var releasesWithRun = []string{"fdbaff22", "a0b27308", "facb47ac", "26caa0c4", "ef5a8a64", "8b53eec8", "35f7402f", "907c9abd", "1cbd74df", "72d05dab"}
 
 // archivedJob is the program of archivedRuns. It logs its start, and fails for the input c until the file "free" exists.
 const archivedJob = `#!/bin/sh
@@ -67,6 +71,7 @@ func TestRun_resumesArchivedRunsOfEachRelease(t *testing.T) {
 			root := t.TempDir()
 			// Retention counts from the modification times of the state's files, so they are renewed.
 			harness.OutputIn(t, root, `tar -xzf "$1"; find state -exec touch {} +; touch free`, archive)
+			renewDatabase(t, filepath.Join(root, "state/workmanager/node", database))
 			for _, run := range archivedRuns {
 				if !isReleasedSince(commit, run.since) {
 					continue
@@ -86,6 +91,33 @@ func TestRun_resumesArchivedRunsOfEachRelease(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// renewDatabase moves the times of an archive's jobs to the present, since the private node deletes
+// outputs after a week. Only the oldest releases have a database.
+func renewDatabase(t *testing.T, path string) {
+	if _, err := os.Stat(path); err != nil {
+		return
+	}
+	db, err := sql.Open("sqlite", path)
+	jobstest.Check(t, err)
+	defer db.Close()
+
+	var last int64
+	jobstest.Check(t, db.QueryRowContext(t.Context(), "SELECT max(done_at) FROM jobs").Scan(&last))
+	age := time.Now().UnixMicro() - last
+
+	for table, columns := range map[string][]string{
+		"boots":   {"started_at"},
+		"jobs":    {"created_at", "done_at", "gc_after"},
+		"tasks":   {"created_at", "due"},
+		"tallies": {"began_at", "first_at", "last_at"},
+	} {
+		for _, column := range columns {
+			_, err := db.ExecContext(t.Context(), fmt.Sprintf("UPDATE %s SET %s = %[2]s + ? WHERE %[2]s > 0", table, column), age)
+			jobstest.Check(t, err)
+		}
 	}
 }
 

@@ -4245,4 +4245,4 @@ function quotePattern([opening, closing]) {
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.11.0";
+export const VERSION = "0.12.0";
