@@ -14,6 +14,7 @@ import (
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 const secret = "password=hunter2"
@@ -427,6 +428,7 @@ func TestHandlers_followerKnowsTheBlockAndTheLeadersRelease(t *testing.T) {
 
 // However a version is broken, its launches are bounded: with one leader or two, restarts, and a minimum.
 func TestHandlers_brokenVersionsCostBoundedLaunches(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	for seed := range uint64(seeds(t, 20)) {
 		a := newApp(t, seed, nil)

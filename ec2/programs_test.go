@@ -13,6 +13,7 @@ import (
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // batch simulates jobs of one kind on a scheduler's workers, in steps of one second.
@@ -99,6 +100,7 @@ func (b *batch) work(i ec2test.Instance) {
 }
 
 func TestPrograms_launches(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	for name, c := range map[string]struct {
 		count    int64

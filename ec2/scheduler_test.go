@@ -23,6 +23,7 @@ import (
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 var epoch = time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
@@ -308,6 +309,7 @@ func TestScheduler_two_leaders(t *testing.T) {
 
 // TestScheduler_two_leaders_over_HTTP does the same through the SDK and HTTP.
 func TestScheduler_two_leaders_over_HTTP(t *testing.T) {
+	tier.Slow(t)
 	if testing.Short() {
 		t.Skip("tier: thousands of calls over HTTP")
 	}

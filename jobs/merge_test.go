@@ -93,6 +93,7 @@ func (s *source) row() jobs.Row {
 // TestBriefLaws: what travels with the row of a job of a kind is merged by the same laws, so
 // that two nodes hold the same whatever came first.
 func TestBriefLaws(t *testing.T) {
+	tier.Slow(t)
 	random, b := rand.New(rand.NewPCG(3, 4)), make([]byte, 512)
 	merge := func(a, b jobs.Row) jobs.Row { return jobs.Receive(&a, b, time.Time{}).Row }
 	equal := func(a, b jobs.Row) bool { return !jobs.Receive(&a, b, time.Time{}).Changed && a.Job.Equal(b.Job) }

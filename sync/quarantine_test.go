@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/sync/wire"
 )
 
@@ -46,6 +47,7 @@ func (h *doubtful) change(r *rand.Rand, node, worker string) {
 // hold the same, however many rows there are, and a round without changes costs
 // one call without rows.
 func TestQuarantines_are_shared(t *testing.T) {
+	tier.Slow(t)
 	c := &clock{}
 	for seed := range uint64(8) {
 		r := rand.New(rand.NewPCG(seed, 1))

@@ -21,6 +21,7 @@ import (
 )
 
 func TestCompareMendsWhatWasAltered(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -131,6 +132,7 @@ func TestCompareDisagreement(t *testing.T) {
 // TestCompareEqual: two nodes that hold the same assign no number and write
 // nothing, however often they compare, by themselves and over many ranges.
 func TestCompareEqual(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	p := newComparedPair(t)
@@ -152,6 +154,7 @@ func TestCompareEqual(t *testing.T) {
 
 // TestCompareMoving: rows that change while they are compared are no difference.
 func TestCompareMoving(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	p := newComparedPair(t)
 	ids := p.fill(1000)

@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/admission"
 	"workmanager/web/api"
 )
@@ -458,6 +459,7 @@ func TestAudit(t *testing.T) {
 // TestAudit_is_bounded: whoever is refused without end fills neither the log nor
 // the memory, and drives no operator's action out.
 func TestAudit_is_bounded(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

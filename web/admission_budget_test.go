@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/admission"
 	"workmanager/web/api"
 )
@@ -178,6 +179,7 @@ func TestBudget_stalledReaderIsAborted(t *testing.T) {
 
 // The bodies exceed the caller's share, so some wait. On the fake clock, only a deadlock lets memoryWait expire.
 func TestBudget_concurrentBodiesOfAnySizeAreServed(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := guarded(nil, io.Discard)

@@ -23,6 +23,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/keys"
 	"workmanager/web"
@@ -31,6 +32,7 @@ import (
 
 // TestProgram fetches the program that runs from a real node: it is this test.
 func TestProgram(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" && runtime.GOARCH != "arm64" {
 		t.Skipf("unsupported: a node on %s/%s has no program for instances", runtime.GOOS, runtime.GOARCH)

@@ -138,6 +138,7 @@ func (o *owners) until(who, id, state string) {
 // TestOwners: every route that a client may call, with jobs of another there. It
 // answers as if they were not. A route that is not in this test fails it.
 func TestOwners(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	o := startOwners(t, node.ClientsOwn)

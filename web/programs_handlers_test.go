@@ -13,6 +13,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	nodefleet "workmanager/node/fleet"
 	"workmanager/node/keys"
@@ -129,6 +130,7 @@ func (r handlerRequest) gets(owner, kind string) bool {
 
 // Guarantee: credentials.
 func TestHandlers_whoGetsWhichJobs(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	for _, runs := range []jobs.FleetRuns{jobs.RunsPrograms, jobs.RunsHandlers, jobs.RunsBoth} {

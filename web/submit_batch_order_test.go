@@ -72,6 +72,7 @@ func unwrapped(h http.Handler) http.Handler { return h }
 
 // A group runs exactly its lines up to the first refused one, in order.
 func TestBatch_groupsKeepTheirOrder(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const lineBytes = 4 << 10
 	s := startBare(t, unwrapped, func(c *node.Config) { c.Limits.BatchLineBytes = lineBytes })

@@ -25,6 +25,7 @@ import (
 
 	"workmanager/ec2/awscloud"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -115,6 +116,7 @@ func TestUserData_invalid(t *testing.T) {
 // TestUserData_runs runs the script as on an instance, with commands of systemd that
 // only record their calls.
 func TestUserData_runs(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("python3 is not installed, which cloud images have")

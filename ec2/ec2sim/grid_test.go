@@ -198,6 +198,7 @@ func checkCells(t *testing.T, cells []cell) (ours, theirs []score) {
 }
 
 func TestGrid_sample(t *testing.T) {
+	tier.Slow(t)
 	checkCells(t, []cell{
 		{"hash", 16, "steady", "equal", 3600},  // the forecast exceeds the open jobs
 		{"hash", 2, "steady", "equal", 30},     // the forecast outlives the jobs

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // sandboxed returns the command for a bash script, with small limits and an attached file "sent".
@@ -168,6 +169,7 @@ func TestSandbox_directoryWithLargeFilesCanBeReplaced(t *testing.T) {
 
 // TestSandboxAsUser repeats the tests above as an ordinary user, whose ID mappings differ from root's.
 func TestSandboxAsUser(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	if os.Geteuid() != 0 || !hasNobody() {
 		t.Skip("unsupported: the other tests already ran without root")

@@ -6,9 +6,12 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 func TestCapture_usageCoversGrandchildren(t *testing.T) {
+	tier.Slow(t)
 	const (
 		size = 96 << 20
 		spin = `i=0; while [ $i -lt 30000 ]; do i=$((i+1)); done; `

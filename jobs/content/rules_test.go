@@ -19,6 +19,7 @@ import (
 // TestFilesFollowRows concurrently submits, abandons and ends jobs that share three blobs. No
 // row may reference a missing blob, and after each round exactly the referenced or held blobs exist.
 func TestFilesFollowRows(t *testing.T) {
+	tier.Slow(t)
 	for seed := range uint64(tier.Repeats(4, 40)) {
 		followRows(t, seed)
 	}

@@ -170,6 +170,7 @@ func systemdSlots(t *testing.T, expr string, after time.Time) (slots []time.Time
 // Our slots are those of systemd, and deliberately two more: one for the times that the clock skips, and
 // the second round of a repeated hour for an expression that matches every hour.
 func TestNext_agreesWithSystemd(t *testing.T) {
+	tier.Slow(t)
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("systemd-analyze is not installed")
 	}

@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 // chain returns a chain over one byte, at its start.
@@ -217,6 +219,7 @@ func FuzzExecutor(f *testing.F) {
 }
 
 func TestMeasure(t *testing.T) {
+	tier.Slow(t)
 	if testing.Short() {
 		t.Skip("tier: takes half a second")
 	}

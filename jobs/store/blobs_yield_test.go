@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 const (
@@ -77,6 +78,7 @@ func (s *yieldStore) wantDeleted(ids []jobs.ID, n int) {
 }
 
 func TestYieldOutputs_clientLosesOnlyItsOwnOldOutputs(t *testing.T) {
+	tier.Slow(t)
 	for _, keep := range []time.Duration{2 * time.Hour, 24 * time.Hour, 100 * time.Hour} {
 		t.Run(fmt.Sprint("keep-outputs becomes ", keep), func(t *testing.T) {
 			s := newYieldStore(t)

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
 )
@@ -131,6 +132,7 @@ func TestLatestByKind_equalsLatestOfEachKind(t *testing.T) {
 }
 
 func TestFind_matchesFullScanForRandomFilters(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	ctx, rng := t.Context(), rand.New(rand.NewPCG(20, 2))
@@ -212,6 +214,7 @@ func TestFind_matchesFullScanForRandomFilters(t *testing.T) {
 }
 
 func TestFind_commonNameIsFoundThroughTallies(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	s, _ := mixedStore(t, 3200, 100)

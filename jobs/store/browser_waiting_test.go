@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
 )
@@ -42,6 +43,7 @@ func submitMany(tb testing.TB, s *store.Store, count int, change func(i int, o *
 
 // With many jobs in a phase or a group, no index is narrow, and a page examines a bounded number of jobs.
 func TestFind_largePhasesAndGroupsAreScanned(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	const each = 10_200
@@ -86,6 +88,7 @@ func TestFind_largePhasesAndGroupsAreScanned(t *testing.T) {
 }
 
 func TestFind_rareErrorExaminesBoundedNumberOfRetryingJobs(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	dir := t.TempDir()

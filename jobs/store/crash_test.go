@@ -193,6 +193,7 @@ func (r *recording) crashes(t *testing.T, stride int) (wrong []string, states in
 //
 // Guarantee: kills.
 func TestPowerLoss(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	t.Run("full", func(t *testing.T) {

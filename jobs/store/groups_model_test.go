@@ -370,6 +370,7 @@ func newGroupPair(t *testing.T) (a, b *groupNode) {
 }
 
 func TestGroups_model(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	for seed := range uint64(tier.Repeats(1, 500)) {

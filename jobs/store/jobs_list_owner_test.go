@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -15,6 +16,7 @@ import (
 // TestOwned: one owner is shown its own jobs, all of them and no others, in
 // every list, page by page; results likewise.
 func TestOwned(t *testing.T) {
+	tier.Slow(t)
 	s := open(t, store.Options{})
 	rng := rand.New(rand.NewPCG(1, 2))
 	batch := storetest.HashJobs(t, 400, 50)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -279,6 +280,7 @@ func TestConsume(t *testing.T) {
 // TestConsumeKey: one key is one batch: for a retry, for one that overlaps with
 // the first call, and for one after a crash between the slices.
 func TestConsumeKey(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})

@@ -12,6 +12,7 @@ import (
 // TestModel drives stores at random over restarts and compares every answer,
 // every row and every number with a model in memory.
 func TestModel(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	for seed := range uint64(tier.Repeats(2, 8)) {

@@ -35,6 +35,7 @@ func init() {
 // TestPowerLossOnExt4 removes the disk under a node that writes: only the data
 // on the device at that moment, without the page cache, is left.
 func TestPowerLossOnExt4(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	tools := []string{"mount", "umount", "mkfs.ext4", "cp"}
 	got := storetest.InNamespace(t, "power", tools, "")

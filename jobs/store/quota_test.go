@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/sqlrows"
 )
@@ -67,6 +68,7 @@ func (s *quotaStore) expire(orders ...jobs.Order) {
 }
 
 func TestKinds_shareSurvivesARestartAndIsFreedWithTheLastJob(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	s := newQuotaStore(t)

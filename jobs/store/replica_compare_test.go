@@ -27,6 +27,7 @@ func whole(s *store.Store) (jobs.Range, jobs.Settled) {
 // TestEveryRowIsSealed: after any history, each row has the hash of its
 // columns. One that does not would be taken for damaged.
 func TestEveryRowIsSealed(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	dir := t.TempDir()
@@ -80,6 +81,7 @@ func TestEveryRowIsSealed(t *testing.T) {
 // TestDigest: the digest of a range is the sum over its parts, however it is
 // cut, of exactly the rows that have settled above the floor.
 func TestDigest(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	now := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)

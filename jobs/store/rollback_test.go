@@ -109,6 +109,7 @@ func (f *cacheFixture) caches(ids []jobs.ID) string {
 }
 
 func TestRollback_cachesEqualThoseOfAFreshStore(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	for seed := range uint64(tier.Repeats(1, 4)) {

@@ -9,6 +9,7 @@ import (
 
 	diskspace "workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/backup"
 	"workmanager/jobs/store/internal/storetest"
@@ -126,6 +127,7 @@ func TestReclaim_pausesWhileAReaderHoldsTheWAL(t *testing.T) {
 }
 
 func TestReclaim_concurrentPurgeLeavesNoBytes(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, smallDisk())

@@ -18,6 +18,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -179,6 +180,7 @@ func TestOpenRefuses(t *testing.T) {
 
 // A child process shares the open files of its parent between fork and exec.
 func TestClose_unlocksWhileProcessesStart(t *testing.T) {
+	tier.Slow(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var starters sync.WaitGroup
 	defer starters.Wait()

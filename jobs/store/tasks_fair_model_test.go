@@ -250,6 +250,7 @@ func (m *fairModel) step() {
 }
 
 func TestFair_model(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	numTurns := 0

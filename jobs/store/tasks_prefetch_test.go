@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 func TestLeaseReady_seesChangesSinceTheSearch(t *testing.T) {
@@ -62,6 +63,7 @@ func TestLeaseReady_seesChangesSinceTheSearch(t *testing.T) {
 }
 
 func TestPrefetch_readsTheSameAsSingleQueries(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	m := &groupModel{Rand: rand.New(rand.NewPCG(1, 9)), t: t}

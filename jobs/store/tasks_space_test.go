@@ -87,6 +87,7 @@ func (s spaceFixture) record(id jobs.ID, change func(jobs.Job, time.Time) (jobs.
 }
 
 func TestSpace_deletedValuesFreeTheirPagesAtBothNodes(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	const jobCount = 60

@@ -9,10 +9,12 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // The writer inserts the rows of a group before it checks the limits. That must not change what it stores.
 func TestSubmit_batchEqualsItsJobsOneByOne(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	const ids = 60

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // refuses makes m reject each batch that has a report of which is, like a node
@@ -28,6 +29,7 @@ func refuses(m *model, is func(r jobs.Report) bool) (calls *atomic.Int64) {
 // A report that a node will never accept blocks no other one, be it a value, a
 // heartbeat or a hand-back at the end.
 func TestRun_a_refused_report_stops_no_other(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const bad, jobsCount = 17, 300
 	for name, kind := range map[string]jobs.ReportKind{"a value": jobs.ReportValue, "a heartbeat": jobs.ReportProgress} {
@@ -72,6 +74,7 @@ func TestRun_a_refused_report_stops_no_other(t *testing.T) {
 // If everything is rejected the reports are not at fault: none of them is
 // dropped, and the retries are spaced.
 func TestRun_keeps_its_values_while_all_is_refused(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)

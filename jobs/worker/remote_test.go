@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // What matters to a worker whose Source may be away: a node elsewhere.
@@ -35,6 +36,7 @@ func cut(m *model) (away *atomic.Bool) {
 }
 
 func TestRun_computes_while_it_is_cut_off(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)

@@ -19,6 +19,7 @@ import (
 )
 
 func TestRun_every_job_is_reported_once(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for _, cfg := range []Config{{Cores: 1, Lanes: 1}, {Cores: 2}, {Cores: 3, Lanes: 8}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -555,6 +556,7 @@ func TestRun_ends_when_idle(t *testing.T) {
 // Faults of all kinds, by chance: whatever happens, every job ends and every
 // value is right.
 func TestRun_survives_any_mix_of_faults(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	givenUp := 0 // rounds at whose end no report of the hand-back came through: one in 750
 	for seed := range uint64(tier.Repeats(3, 8)) {
@@ -636,6 +638,7 @@ func TestRun_survives_any_mix_of_faults(t *testing.T) {
 // Kept checkpoints are at their positions whatever the chains beside them do, a
 // heartbeat carries only new ones, and a worker that takes over continues.
 func TestRun_keeps_checkpoints(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t)
@@ -738,6 +741,7 @@ func TestRun_gathers_for_longer_while_many_wait(t *testing.T) {
 }
 
 func TestRun_gathers_no_more_than_its_bound(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

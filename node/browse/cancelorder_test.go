@@ -164,6 +164,7 @@ func (m *groupModel) check(do string, f api.JobFilter, byID bool) {
 }
 
 func TestAct_cancelOfLargeGroupStartsNoHeldJob(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	m := newGroupModel(t, 0)
 	m.add(1+tier.Of(2*actionPageSize, 5000), member("acct-7", ""))
@@ -172,6 +173,7 @@ func TestAct_cancelOfLargeGroupStartsNoHeldJob(t *testing.T) {
 }
 
 func TestAct_releasesNoTargetOfAnyGroupShape(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	for i, shape := range groupShapes {
 		for k, byID := range []bool{false, true} {
@@ -190,6 +192,7 @@ func TestAct_releasesNoTargetOfAnyGroupShape(t *testing.T) {
 
 // TestAct_matchesModelWhileWorkerLeases selects parts of several groups with random filters.
 func TestAct_matchesModelWhileWorkerLeases(t *testing.T) {
+	tier.Slow(t)
 	for seed := range uint64(tier.Repeats(1, 12)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

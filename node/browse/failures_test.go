@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -68,6 +69,7 @@ func BenchmarkFailures(b *testing.B) {
 
 // Each job of an error and kind has its own worker, so the workers in the response count the jobs that were read.
 func TestFailures_readsABoundedNumberOfJobs(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	f := newFixture(t)
 	const errors, kinds, each = 10, 20, 6

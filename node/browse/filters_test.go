@@ -434,6 +434,7 @@ func (m *filterModel) checkAction(do string, f api.JobFilter, mayChange bool) {
 // TestFilters_matchModel tries every subset of the filters with every state at soak size, and otherwise
 // each single filter and a sample of the rest. Each is checked in a list with its count, a dry run and an action.
 func TestFilters_matchModel(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	params := append(slices.Sorted(maps.Keys(new(api.JobFilter).Params())), "error_key")
@@ -463,6 +464,7 @@ func TestFilters_matchModel(t *testing.T) {
 
 // TestFilters_byErrorMatchModel tries every word and every key of the model's errors in each reader.
 func TestFilters_byErrorMatchModel(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	m := newFilterModel(t, rand.New(rand.NewPCG(79, 0)))

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -16,6 +17,7 @@ func (f *fixture) kind(ctx context.Context) api.Kind {
 }
 
 func TestKinds_eachCallerSeesItsOwnDelayedAndUnservedJobs(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	f := newFixture(t)
 	const many = store.MaxReadyCount + 5

@@ -16,12 +16,14 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/cli/internal/term"
 )
 
 // TestEveryCommandAsJSON runs every command there is with -o json and reads what
 // it prints: one document, also where it is an error.
 func TestEveryCommandAsJSON(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")

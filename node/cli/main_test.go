@@ -16,12 +16,14 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/cli/internal/run"
 	"workmanager/node/cli/internal/term"
 )
 
 // TestUnreachable runs every command that talks to a node, with nobody there.
 func TestUnreachable(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	dead := jobstest.ReserveAddr(t)

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"
 )
@@ -92,6 +93,7 @@ func (n liveNode) failJobWith(t *testing.T, text string) (id string, filters map
 }
 
 func TestText_acceptedByTheNodeSelectsItsJobs(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	n := startLiveNode(t)
@@ -128,6 +130,7 @@ func TestText_acceptedByTheNodeSelectsItsJobs(t *testing.T) {
 }
 
 func TestText_acceptedByTheNodeIsAcceptedByCommands(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	n := startLiveNode(t)
 	n.send(t, "POST", "/v1/kinds/k/jobs?delay=1h", "", nil) // lists the kind with its workers

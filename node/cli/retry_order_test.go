@@ -12,11 +12,13 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 )
 
 // Guarantee: groups.
 func TestJobRetry_groupRunsInOrderWhateverTheOrderOfItsIDs(t *testing.T) {
+	tier.Slow(t)
 	n := startLiveNode(t)
 	ids := make([]string, 80) // more than an action changes in one commit
 	for i := range ids {

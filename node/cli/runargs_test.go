@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/cli/internal/run"
 )
 
@@ -18,6 +19,7 @@ func runLine(t *testing.T, line string) (code int, stdout, stderr string) {
 }
 
 func TestArguments_neverExitZeroWithoutRunning(t *testing.T) {
+	tier.Slow(t)
 	for _, tc := range []struct {
 		line, file string // the file exists beside f
 		code       int

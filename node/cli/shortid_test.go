@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"
 )
@@ -63,6 +64,7 @@ func (n *lookupNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestShortID_everyCommandUsesTheOnlyMatchOrNoJob(t *testing.T) {
+	tier.Slow(t)
 	const (
 		short = "60c4e801"
 		match = "0193a2c4-7e21-7c3e-9b1a-5d2f" + short

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/units"
 	"workmanager/web/api"
@@ -107,6 +108,7 @@ func timeSpellings(day time.Time) []string {
 }
 
 func TestStartFlags_acceptWhatTheAPIOrTheLastReleaseAccepts(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	n := startLiveNode(t)
 	_, stdout, _ := n.run(t, "enqueue", "--kind", "k", "--delay", "1h", "-")
@@ -131,6 +133,7 @@ func TestStartFlags_acceptWhatTheAPIOrTheLastReleaseAccepts(t *testing.T) {
 }
 
 func TestSinceFlag_acceptsTheDurationsAndTimesOfTheAPI(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	n := startLiveNode(t)
 	n.run(t, "enqueue", "--kind", "recent", "-")

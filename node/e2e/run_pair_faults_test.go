@@ -48,6 +48,7 @@ func TestRun_onAPairSurvivesMachineLoss(t *testing.T) {
 // The only disk with a run's jobs is lost, together with the outputs that were waiting for the
 // first job.
 func TestRun_onAPairSurvivesLossOfOnlyCopy(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name, line string

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
 
@@ -64,6 +65,9 @@ func TestRun_resumesArchivedRunsOfEachRelease(t *testing.T) {
 	}
 	for _, commit := range releasesWithRun {
 		t.Run(commit, func(t *testing.T) {
+			if commit != lastRelease {
+				tier.Long(t)
+			}
 			archive := harness.RepoPath("node/e2e/testdata/run_state/" + commit + ".tar.gz")
 			if *harness.Update {
 				archiveRuns(t, commit, archive)

@@ -70,6 +70,7 @@ func (p *ec2Pair) startUpperRun(files int, seconds string) (done func()) {
 // Worker processes are launched for the jobs of a registered program, and each waiting job has an
 // explanation.
 func TestFleet_programs(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	needSandbox(t)
 	keys, addr := filepath.Join(t.TempDir(), "keys"), jobstest.ReserveAddr(t)

@@ -32,6 +32,7 @@ type handlerScenario struct {
 
 // Guarantee: applications.
 func TestHandlers_isolateJobs(t *testing.T) {
+	tier.Long(t)
 	runHandlerScenarios(t, []handlerScenario{
 		{"a segfault fails only its own job", allLanguages, (*conformance).segfault},
 		{"a job has its fields and the worker's environment", allLanguages, (*conformance).jobAndEnvironment},

@@ -13,6 +13,7 @@ import (
 
 // TestClients_javaScript runs the tests of gathered submits, leasing ahead, error classes and FakeClient.
 func TestClients_javaScript(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	runJavaScriptTests(t, "client.test.mjs")
 }

@@ -230,6 +230,7 @@ func (l *programLedger) check(t testing.TB, n *harness.Node) (open int) {
 //
 // Guarantee: kills.
 func TestProgramJobs_surviveKill9(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	rng := harness.Random(t)
 	dir := t.TempDir()

@@ -23,6 +23,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/web/api"
 )
@@ -188,6 +189,7 @@ func forEachFake(t *testing.T, test func(t *testing.T, call func(driverRequest) 
 }
 
 func TestFakes_refuseWhatANodeRefuses(t *testing.T) {
+	tier.Slow(t)
 	invalid := readExamples(t).Invalid
 	tooLarge := strings.Repeat("x", cron.MaxInputBytes+1) // too long for options.json
 	invalid = append(invalid,
@@ -212,6 +214,7 @@ func TestFakes_refuseWhatANodeRefuses(t *testing.T) {
 }
 
 func TestFakes_acceptWhatANodeAccepts(t *testing.T) {
+	tier.Slow(t)
 	longest := strings.Repeat("é", 127) + "x"
 	unusual := []driverRequest{ // limits and rare spellings, which a node must accept
 		newRequest("submit", members{"name": longest, "label": longest, "group": longest, "priority": 9, "retries": 100, "ack": "local"}),

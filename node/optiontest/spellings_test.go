@@ -45,6 +45,7 @@ func (s spelling) request(call string, e example) driverRequest {
 }
 
 func TestOptions_inAnySpellingAreEqualAloneInABatchAndInTheFake(t *testing.T) {
+	tier.Slow(t)
 	n := startNode(t, func(*node.Config) {})
 	proxyURL, batches := startBatchCounter(t, n.url)
 	options := append(readExamples(t).Options, example{JSON: "key", Value: "order-7"})
@@ -114,6 +115,7 @@ func (n testNode) checkEqualField(t *testing.T, field, aloneID, batchedID string
 
 // Except for the UUID, which it refused as a key, these are the texts that release 0.9.0 sent.
 func TestOptions_keysAndArgumentsMatchTheirText(t *testing.T) {
+	tier.Slow(t)
 	const uuid = "00000000-0000-0000-0000-000000000007"
 	tests := map[string][]struct {
 		spelling

@@ -28,6 +28,7 @@ const (
 //
 // Guarantee: groups, cron, delays.
 func TestPrograms_behindSeeded(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 40)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

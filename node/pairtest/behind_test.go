@@ -25,6 +25,7 @@ const maxHandover = 2 * time.Second
 //
 // Guarantee: groups.
 func TestPrograms_behind(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	runOnNewPairs(t, behindScenarios)
 }

@@ -42,6 +42,7 @@ func runScenarios(t *testing.T, scenarios []scenario) {
 }
 
 func TestPrograms_blobRules(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	runScenarios(t, blobScenarios)
 }

@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 )
 
 // Guarantee: groups.
 func TestPrograms_cancelReleasesNoTargetAtEitherNode(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	runScenarios(t, []scenario{{name: "workers wait at both nodes", run: func(p *virtualPair) {
 		group, ids := p.x.submitHeld(510) // more than a commit of an action

@@ -18,6 +18,7 @@ import (
 )
 
 func TestPrograms_faults(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	runScenarios(t, faultScenarios)
 }

@@ -20,6 +20,7 @@ import (
 //
 // Guarantee: groups.
 func TestPrograms_groupsSeeded(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

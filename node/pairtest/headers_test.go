@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 )
 
 var testHeaders = map[string]string{"traceparent": "00-7f3a-01"}
@@ -86,6 +87,7 @@ func (p *virtualPair) skip(d time.Duration) {
 
 // Guarantee: applications.
 func TestPrograms_headersLiveAsLongAsTheInput(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	runOnNewPairs(t, []scenario{{"a lease and a retry at the peer have them, until the job completes", func(p *virtualPair) {
 		p.x.cfg.KeepInputs = true

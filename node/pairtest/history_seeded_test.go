@@ -19,6 +19,7 @@ import (
 // It checks that ended jobs are deleted early, but only by agreement and after the longer minimum, and that each
 // job and each slot runs exactly once.
 func TestPrograms_historySeeded(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for seed := 1; seed <= pairSeeds(tier.Repeats(2, 24)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -18,6 +18,7 @@ const burstLag = 20 * time.Second
 // TestPrograms_lag gives each scenario its own pair, because a burst takes a third of the room for blobs. The seed
 // decides which node is the arbiter.
 func TestPrograms_lag(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for _, s := range lagScenarios {
 		t.Run(s.name, func(t *testing.T) {
@@ -114,6 +115,7 @@ func (n *virtualNode) submitOrder(o jobs.Order) {
 
 // TestPrograms_retryWaitsOnlyForALiveWorker fails a job at x, beside another worker that has asked for its kind.
 func TestPrograms_retryWaitsOnlyForALiveWorker(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const retryDelay = 4 * time.Second
 	for name, c := range map[string]struct {

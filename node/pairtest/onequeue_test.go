@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 const (
@@ -44,6 +45,7 @@ func TestOneQueue(t *testing.T) {
 }
 
 func TestOneQueue_oneMoveServesManyLeases(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for _, c := range []struct {
 		atX       int

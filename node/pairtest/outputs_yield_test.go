@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 )
 
 const outputMinimum = 20 * time.Second
@@ -34,6 +35,7 @@ func (p *virtualPair) fillShare() *programJob {
 
 // Guarantee: full-disks.
 func TestPrograms_outputsYieldOnlyByAgreement(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	// Nothing may be deleted between begin and end. The oldest output must go afterwards.
 	obstacle := func(name string, begin, end func(*virtualPair)) scenario {

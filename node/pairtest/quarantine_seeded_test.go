@@ -14,6 +14,7 @@ import (
 
 // With audits off, a worker reports wrong progress until it is quarantined, while jobs move and nodes fail.
 func TestQuarantine_seeded(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for seed := 1; seed <= pairSeeds(tier.Rounds(2, 6, 100)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

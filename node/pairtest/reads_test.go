@@ -19,6 +19,7 @@ import (
 // TestHistory_startAndTimersDoNotReadEndedJobs counts the pages that a pair reads, at two sizes of its history.
 // It counts the reads of the whole process, so it must not run in parallel.
 func TestHistory_startAndTimersDoNotReadEndedJobs(t *testing.T) {
+	tier.Slow(t)
 	if _, err := os.ReadFile("/proc/self/io"); err != nil {
 		t.Skip(err)
 	}

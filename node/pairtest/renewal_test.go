@@ -5,9 +5,12 @@ package pairtest
 import (
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 func TestRenewal_keepsDurationAtEitherNode(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for name, tt := range map[string]struct{ leased, renewed, idle, want time.Duration }{
 		"short":      {leased: 10 * time.Second, want: time.Minute},

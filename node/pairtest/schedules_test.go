@@ -10,10 +10,12 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // Guarantee: cron.
 func TestPrograms_schedules(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for _, s := range scheduleScenarios {
 		t.Run(s.name, func(t *testing.T) { runScenarios(t, []scenario{s}) })

@@ -22,11 +22,13 @@ import (
 //
 // Guarantee: lost-disks, readers.
 func TestPrograms_seeded(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	runRandomWalks(t, false)
 }
 
 func TestPrograms_idleWorkersSeeded(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	runRandomWalks(t, true)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	peersync "workmanager/sync"
 )
 
@@ -16,6 +17,7 @@ import (
 //
 // Guarantee: hung-nodes.
 func TestPrograms_slow(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	runOnNewPairs(t, slowScenarios)
 }

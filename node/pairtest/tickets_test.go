@@ -243,6 +243,7 @@ func (p *virtualPair) finishCopy(key string) {
 
 // Guarantee: leases.
 func TestPrograms_ticketsSeeded(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 30)); seed++ {
 		if err := runVirtualPair(t, seed, func(p *virtualPair) {

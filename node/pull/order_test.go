@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
 )
@@ -74,6 +75,7 @@ func (p *testPair) pull(node, top int, key string) *Answer {
 
 // Earlier pulls may be unfinished or unreplicated, except beside a peer of release 0.9.0.
 func TestBegin_returnsTheOldestResultsOfThePair(t *testing.T) {
+	tier.Slow(t)
 	for seed := range 9 {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			p, rng := newTestPair(t), rand.New(rand.NewPCG(uint64(seed), 0))

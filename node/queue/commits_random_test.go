@@ -16,6 +16,7 @@ import (
 // TestCommits_random concurrently runs every operation that adds or ends a job. No job may be leased
 // after its end was acknowledged, and the table must end up with exactly this node's jobs.
 func TestCommits_random(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for seed := range uint64(tier.Repeats(6, 30)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

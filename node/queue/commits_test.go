@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 )
 
@@ -179,6 +180,7 @@ var fates = map[string]struct {
 // A job that has ended or moved to the peer is not leased, and this node's job is leased once. This
 // holds for jobs in the table and on disk, and if an older page enters the table late.
 func TestCommits_updateTheLeaseTable(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	for fate, f := range fates {
 		for _, page := range []string{"", "in the table", "on the disk", "on the disk, too many changed"} {

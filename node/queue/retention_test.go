@@ -9,10 +9,12 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 )
 
 func TestExpire_deletesEarlyOnlyWhatExceedsTheShareAndTheMinimum(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	const hours, jobsPerHour = 40, 100 // the share holds about 15 hours

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -83,6 +84,7 @@ func (c sweptChain) do(events string) {
 }
 
 func TestSweep_restartsAChainOnceUnlessItsAuthorsAreInnocent(t *testing.T) {
+	tier.Slow(t)
 	for _, tc := range []struct {
 		events   string
 		done     uint64

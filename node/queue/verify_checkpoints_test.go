@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -68,6 +69,7 @@ func (a *verifiedQueue) wantCheckpoints(l jobs.Lease) {
 // A wrong checkpoint is found and corrected although the final value is right, and the worker is
 // quarantined.
 func TestAudit_correctsAWrongKeptCheckpoint(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	a := newVerifiedQueue(t, 1e-9) // the first reports of a worker are all checked
 	good := a.leaseWithCheckpoints("good", 4)
@@ -111,6 +113,7 @@ func TestAudit_correctsAWrongKeptCheckpoint(t *testing.T) {
 // whichever the merge kept, even if the value was verified before, and no older row restores a
 // wrong checkpoint.
 func TestAudit_resolvesConflictingKeptCheckpoints(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for _, wrongHere := range []bool{false, true} {
 		for _, verified := range []bool{false, true} {

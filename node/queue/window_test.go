@@ -57,6 +57,7 @@ func take(t *testing.T, q *Queue, n int) []jobs.ID {
 // TestWindow_every_job_is_leased_once enqueues, leases and cancels jobs of every priority
 // while the window is being filled. In the end each was leased once, or cancelled first.
 func TestWindow_every_job_is_leased_once(t *testing.T) {
+	tier.Slow(t)
 	for seed := range uint64(tier.Repeats(10, 60)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

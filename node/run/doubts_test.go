@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	. "workmanager/node/run"
 	"workmanager/node/run/input"
 	"workmanager/node/run/template"
@@ -193,6 +194,7 @@ func TestRun_neededFileReplacedDuringAllJobsStaysInDoubt(t *testing.T) {
 }
 
 func TestRun_commandsThatWriteOneNeededFileKeepTheirResults(t *testing.T) {
+	tier.Slow(t)
 	withReuse(t, func(t *testing.T, m *testbed, cfg Config) {
 		runBoth := func(wantRan string) {
 			t.Helper()

@@ -17,6 +17,7 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/joberr"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/internal/exec"
 	. "workmanager/node/run"
 	"workmanager/node/run/input"
@@ -278,6 +279,7 @@ func testInterrupt(t *testing.T, f *fixture) {
 }
 
 func TestCancel(t *testing.T) {
+	tier.Slow(t)
 	cancelJob := func(name string) func(*fakeQueue) {
 		return func(q *fakeQueue) { q.change(name, func(j *fakeJob) { j.Rank = jobs.Cancelled }) }
 	}
@@ -346,6 +348,7 @@ func TestResume_startsNewJobsWhileFinishedOnesAreChecked(t *testing.T) {
 }
 
 func TestPause_holdsJobsThatAreAlreadyLeased(t *testing.T) {
+	tier.Slow(t)
 	f := newFixture(t)
 	synctest.Test(t, func(t *testing.T) {
 		f.t, f.program = t, blockOn("a", func() {

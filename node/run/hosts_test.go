@@ -14,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/jobstest/tier"
 	. "workmanager/node/run"
 	"workmanager/node/run/hosts"
 	"workmanager/node/run/hosts/link"
@@ -72,6 +73,7 @@ func numbers(n int) input.Source {
 }
 
 func TestHosts(t *testing.T) {
+	tier.Slow(t)
 	m, tempDir := newTestbed(t), t.TempDir()
 	installOnHosts(t)
 	sh := "env TMPDIR=" + tempDir + " sh"

@@ -91,6 +91,7 @@ const sampleScript = `echo "$1" >>"$0"; case $1 in bad) echo bad input >&2; exit
 
 // The calls come from a recording of each kind of run, so the test covers new calls too.
 func TestRun_waitsThroughRefusalsOfEveryCall(t *testing.T) {
+	tier.Slow(t)
 	url := startSharedNode(t)
 	t.Chdir(t.TempDir())
 	t.Setenv("SECRET", "x")

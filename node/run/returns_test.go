@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	. "workmanager/node/run"
 	"workmanager/node/run/input"
 )
 
 func TestRun_returnsMayBeOutside(t *testing.T) {
+	tier.Slow(t)
 	withReuse(t, func(t *testing.T, m *testbed, cfg Config) {
 		absolute := t.TempDir()
 		for i, c := range []struct{ dir, pattern, file string }{

@@ -17,6 +17,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/internal/exec"
 	"workmanager/node/nodetest"
@@ -275,7 +276,10 @@ func testCommands(t *testing.T, m *testbed) {
 	})
 }
 
-func TestRun_resume(t *testing.T) { withTestbeds(t, testResume) }
+func TestRun_resume(t *testing.T) {
+	tier.Slow(t)
+	withTestbeds(t, testResume)
+}
 
 func testResume(t *testing.T, m *testbed) {
 	unfinished := func(t *testing.T) []journal.Info {

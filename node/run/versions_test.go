@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
 	. "workmanager/node/run"
@@ -38,6 +39,7 @@ func TestRun_fileThatJobsWriteIsNoChange(t *testing.T) {
 
 // In each case, the directories have the given files, and a job of the second reuses the result only if they are equal.
 func TestRun_keyComparesContentInEachDirectory(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	type files map[string]string
 	cases := []struct {
@@ -340,6 +342,7 @@ func TestRun_touchedSharedResultStaysUpToDate(t *testing.T) {
 
 // Every job matches every file of a shared directory, but only the job that wrote a file may record it again.
 func TestRun_acceptancesGrowWithResultsOnly(t *testing.T) {
+	tier.Slow(t)
 	m := newTestbed(t)
 	m.test(t, "local", func(t *testing.T) {
 		var names input.Files

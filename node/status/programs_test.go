@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 )
 
@@ -28,6 +29,7 @@ func (f *fixture) status() api.Status { return jobstest.Must(f.Status(f.t.Contex
 
 // Every combination of a worker and a job: the status must count the worker exactly if it gets the lease.
 func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
+	tier.Slow(t)
 	small := jobs.Needs{Cores: 2, Memory: 1 << 30, Arch: "amd64"}
 	workers := map[string]func(*fixture) (context.Context, string){
 		"operator":       func(f *fixture) (context.Context, string) { return f.t.Context(), "gzip" },

@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -128,6 +129,7 @@ func firstWarning(warnings []*api.SpaceWarning) (hour int, w *api.SpaceWarning) 
 }
 
 func TestForecastSpace(t *testing.T) {
+	tier.Slow(t)
 	busy := steady(70 * mib) // 20 jobs a second
 	for name, tc := range map[string]struct {
 		model diskModel
@@ -174,6 +176,7 @@ func TestForecastSpace(t *testing.T) {
 }
 
 func TestForecastSpace_generatedLoadsWarnDaysAheadWithAdviceThatFits(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	for seed := range uint64(30) {
 		rng := rand.New(rand.NewPCG(seed, 0))

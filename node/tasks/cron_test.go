@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // The fixture's clock starts at midnight.
@@ -260,6 +261,7 @@ func TestCron_refusedSlotIsShownAndRetried(t *testing.T) {
 }
 
 func TestCron_quotaIsPerOwner(t *testing.T) {
+	tier.Slow(t)
 	f := start(t)
 	set := func(owner string, i int, spec cron.Spec) jobs.Code {
 		_, _, err := f.Cron.Set(t.Context(), owner, fmt.Sprint(i), spec)

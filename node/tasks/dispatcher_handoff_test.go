@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/node/tasks"
 	"workmanager/node/tasks/taskstest"
@@ -31,6 +32,7 @@ func (f *fixture) leaseAround(ctx context.Context, q jobs.LeaseQuery, submit fun
 }
 
 func TestHandOff_waitingWorkerGetsWhatALaterRequestWould(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	limit := func(l jobs.KindLimit) func(*fixture) {
 		return func(f *fixture) {

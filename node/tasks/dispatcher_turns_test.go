@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // orderModel is the lease order for a list of kinds.
@@ -40,6 +41,7 @@ func (m *orderModel) lease(kinds []string, n int) (ids []jobs.ID) {
 }
 
 func TestLeaseMany_listFollowsTheModel(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	submitted := []string{"a", "a", "a", "b", "c", "unlisted"}
 	for seed := range uint64(4) {

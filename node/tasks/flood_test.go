@@ -290,6 +290,7 @@ func TestOffers_shareIsFreedWhenWorkersLeave(t *testing.T) {
 }
 
 func TestExchange_floodLeavesRoomForOtherClients(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	n := startShared(t)
 	long := strings.Repeat("<", 95) // JSON takes six bytes for each

@@ -8,12 +8,14 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/node/tasks"
 	"workmanager/node/tasks/taskstest"
 )
 
 func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	f, ctx := start(t), t.Context()
 	hasToken := true

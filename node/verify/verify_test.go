@@ -14,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/lease"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
@@ -132,6 +133,7 @@ func TestCheck_faultyVerifierBlamesNoWorker(t *testing.T) {
 }
 
 func TestVerifier_memoryIsBounded(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	v, _, _ := newVerifier(t, 1e-9)
 	for n := range 3 * maxSuspects {
@@ -181,6 +183,7 @@ func TestMarks_onlyKnownJobsChangeAtTheLimit(t *testing.T) {
 }
 
 func TestHistory_reachesBackWithinItsMemory(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	v, _, _ := newVerifier(t, 0)
 	now := time.Now()

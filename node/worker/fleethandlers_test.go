@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	hashworker "workmanager/jobs/worker"
 	"workmanager/node"
 	"workmanager/node/fleet"
@@ -151,6 +152,7 @@ func TestFleetHandlers_getFilesAndACredentialAndAvoidAnOldNode(t *testing.T) {
 }
 
 func TestFleetHandlers_rolloutRepeatsNoJob(t *testing.T) {
+	tier.Slow(t)
 	f := startFleet(t)
 	f.add("1", "")
 	long, install := newGate(t), newGate(t)
@@ -183,6 +185,7 @@ func TestFleetHandlers_rolloutRepeatsNoJob(t *testing.T) {
 }
 
 func TestFleetHandlers_failedVersionIsReportedAndTheOldOneStays(t *testing.T) {
+	tier.Slow(t)
 	prefix := t.TempDir()
 	t.Setenv("WORKMANAGER_PREFIX", prefix)
 	if err := errors.Join(os.Mkdir(prefix+"/run", 0o700), os.WriteFile(prefix+packagesLog, []byte("E: no package\n"), 0o600)); err != nil {

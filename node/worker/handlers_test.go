@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	hashworker "workmanager/jobs/worker"
 	"workmanager/node/worker/handler"
 	"workmanager/web/client"
@@ -176,6 +177,7 @@ func TestHandlers_recordFailuresAsTheClientsDo(t *testing.T) {
 }
 
 func TestHandlers_crashOrMalformedFrameFailsOnlyItsJob(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	c := startNode(t)
 	startHandlers(t, c, 2, Handlers{})
@@ -249,6 +251,7 @@ func TestHandlers_jobThatNeverBeginsIsReleased(t *testing.T) {
 }
 
 func TestHandlers_deathBeforeReadingAJobCostsNoAttempt(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	c := startNode(t)
 	startHandlers(t, c, 1, Handlers{})
@@ -293,6 +296,7 @@ func TestHandlers_jobsThatSharedACrashRunAgainAlone(t *testing.T) {
 }
 
 func TestHandlers_maxRSSReplacesAProcessBehindAWrapper(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("unsupported: needs /proc")
@@ -305,6 +309,7 @@ func TestHandlers_maxRSSReplacesAProcessBehindAWrapper(t *testing.T) {
 }
 
 func TestHandlers_renewalsCarryProgressLogAndCancellation(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	c := startNode(t)
 	startHandlers(t, c, 2, Handlers{timing: quickTiming})

@@ -21,6 +21,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	hashworker "workmanager/jobs/worker"
 	"workmanager/web/client"
 )
@@ -95,6 +96,7 @@ func awaitJob(t *testing.T, c *client.Client, id jobs.ID, isDone func(jobs.View)
 func hasEnded(v jobs.View) bool { return v.Ended() }
 
 func TestWorker_leasesAndReportsInBatches(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const n = 60
 	for _, isOldNode := range []bool{false, true} {

@@ -5,9 +5,12 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"workmanager/jobs/jobstest/tier"
 )
 
 func TestRun_findsASystemCallThatThePlatformLacks(t *testing.T) {
+	tier.Slow(t)
 	t.Chdir(t.TempDir())
 	err := os.CopyFS(".", fstest.MapFS{
 		"go.mod":     {Data: []byte("module m\n\ngo 1.26\n")},
@@ -26,6 +29,7 @@ func TestRun_findsASystemCallThatThePlatformLacks(t *testing.T) {
 }
 
 func TestRun_checksTheTestsOfEveryPackage(t *testing.T) {
+	tier.Slow(t)
 	for _, name := range []string{"lib", "lib_test"} {
 		t.Chdir(t.TempDir())
 		err := os.CopyFS(".", fstest.MapFS{

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -40,6 +41,7 @@ func (f *reportRefuser) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestServe_resendsRefusedReports(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for code, status := range map[jobs.Code]int{jobs.CodeDiskFull: 507, jobs.CodeBusy: 503, jobs.CodeLimited: 429} {
 		for outcome, want := range map[string]jobs.Rank{"small": jobs.Completed, "large": jobs.Completed, "failure": jobs.Failed} {

@@ -15,6 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/joberr"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -37,6 +38,7 @@ func behindProxy(c *client.Client, f interceptor) *client.Client {
 }
 
 func TestServe_outlastsForeignResponses(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for name, page := range map[string]struct {
 		status      int

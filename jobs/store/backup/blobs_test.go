@@ -178,6 +178,7 @@ func noLinks(t *testing.T, dir string) {
 }
 
 func TestCreate_underLoadHasConsistentBlobs(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const clients = 4
 	dir, out := storetest.FastDir(t), storetest.FastDir(t)
@@ -327,6 +328,7 @@ func inputs(dir string, n, size int) error {
 func numbered(i, size int) []byte { return bytes.Repeat([]byte{byte(i), byte(i >> 8)}, size/2) }
 
 func TestRestore_flippedBitInBlobOrHeaderLeavesNothing(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	data := t.TempDir()
 	s := storetest.Open(t, data, store.Options{})

@@ -122,6 +122,7 @@ func TestCreate_everySchemaIsCompleteIfIntact(t *testing.T) {
 }
 
 func TestCreateInFolder_damageInTheDatabaseKeepsTheGoodBackup(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	schema7 := func(t *testing.T) string { return fixtureStore(t, "v7_programs.sql") }
@@ -261,6 +262,7 @@ func checkSalvaged(t *testing.T, dir string, lost []string) {
 }
 
 func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	complete := backupBytes(t, sampleStore(t))
@@ -318,6 +320,7 @@ func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 }
 
 func TestSalvage_damagedBlobDoesNotExcuseOtherDamage(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	current := backupBytes(t, sampleStore(t))
 	inputHash := sha512.Sum512(sampleBlobs[5].data)

@@ -157,6 +157,7 @@ func TestBackupKilled(t *testing.T) {
 }
 
 func TestCreateAndRestore_leaveNothingOnFullDisk(t *testing.T) {
+	tier.Slow(t)
 	t.Log(storetest.InNamespace(t, "fullbackup", []string{"mount"}))
 }
 
@@ -243,6 +244,7 @@ func backupWithoutLinks() error {
 }
 
 func TestBackup_leavesTheNodeRoomOnItsDisk(t *testing.T) {
+	tier.Slow(t)
 	t.Log(storetest.InNamespace(t, "dailybackups", []string{"mount"}))
 }
 

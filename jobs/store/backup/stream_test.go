@@ -67,6 +67,7 @@ func refusal(t *testing.T, stream []byte) string {
 }
 
 func TestStream_hasTheBytesOfAFileAndRestores(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	large := numbered(1, 3<<20)
@@ -110,6 +111,7 @@ func TestStream_hasTheBytesOfAFileAndRestores(t *testing.T) {
 }
 
 func TestStream_memoryDoesNotGrowWithABlob(t *testing.T) {
+	tier.Slow(t)
 	const size = 16 << 20
 	dir, to := storetest.FastDir(t), storetest.FastDir(t)
 	jobstest.Check(t, inputs(dir, 1, size))

@@ -34,6 +34,7 @@ import (
 //
 // Guarantee: run.
 func TestRun_matchesShellLoop(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "bash")
 	seeds := oracleSeeds(t, tier.Rounds(4, 20, 150))

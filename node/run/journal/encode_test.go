@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // fill sets most fields of a value at random.
@@ -122,6 +123,7 @@ func readBlob(s *Segment, b Blob) ([]byte, error) {
 }
 
 func TestOpen_damageNeverYieldsAWrongRecordOrOutput(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	state := t.TempDir()
 	first := begin(t, state, testRun, Invocation{})

@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 const testRun = "0123456789abcdef0123456789abcdef"
@@ -93,6 +94,7 @@ func runOnce(j *Journal, name string, execute func()) (bool, error) {
 }
 
 func TestClaim_concurrentInvocationsRunEachJobOnce(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		hasHosts bool

@@ -12,6 +12,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 func generateAttempt(r *rand.Rand) *Attempt {
@@ -94,6 +95,7 @@ func findState(state, dir, name string, size int64) State {
 
 // Invocations overlap and merge each other's logs, and the latest attempt at each file is always found.
 func TestResults_seeded(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	state, dir := t.TempDir(), t.TempDir()
 	r := rand.New(rand.NewPCG(3, 4))

@@ -181,6 +181,7 @@ func checkName(t *testing.T, name string) {
 var fragments = []string{"a", " ", "'", `"`, `\`, "$", "`", "\n", "*", "~", "#", "!", "=", "{a,b}", "ü", "$(touch x)", "`touch x`", ";touch x;", "(touch x)", ">x", "}", "\nE\n"}
 
 func TestQuotedWords_shellsReadAnyNameAsData(t *testing.T) {
+	tier.Slow(t)
 	checkName(t, strings.Join(fragments, ""))
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range tier.Repeats(8, 40) {

@@ -105,6 +105,7 @@ func TestSimulate(t *testing.T) {
 }
 
 func TestSameSeedSameWorld(t *testing.T) {
+	tier.Slow(t)
 	for seed := range uint64(10) {
 		a, err := Run(Config{Seed: seed})
 		if err != nil {

@@ -20,6 +20,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/node/nodetest"
 	"workmanager/web/client"
@@ -294,6 +295,7 @@ func TestOwner_excludesWithoutFlock(t *testing.T) {
 }
 
 func TestStart_expiresAndShrinks(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const day = 24 * time.Hour
 	for name, age := range map[string]time.Duration{"nothing": day, "outputs": 8 * day, "jobs": 31 * day} {
