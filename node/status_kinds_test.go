@@ -14,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // kindsLoad is a backlog of many kinds. Each owner has a group in each kind, with a released job and a held one.
@@ -125,6 +126,7 @@ func (n *loadedNode) countQueries(path string) int64 {
 }
 
 func TestStatus_queriesDoNotGrowWithTheKinds(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	const few, many = 51, 81 // both exceed the kinds that /metrics lists one by one
 	for _, name := range []string{"no_workers", "shared_worker", "own_worker", "other_workers"} {

@@ -55,6 +55,7 @@ func oldDatabase(t *testing.T) string {
 }
 
 func TestReclaim_releasesFreePages(t *testing.T) {
+	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	for name, prepare := range map[string]func(*testing.T) string{
 		"new": func(t *testing.T) string {

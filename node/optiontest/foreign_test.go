@@ -146,6 +146,7 @@ func startBatchCounter(t *testing.T, nodeURL string) (proxyURL string, batches *
 
 // Guarantee: applications.
 func TestOptions_ofForeignClientsArriveOrAreRefused(t *testing.T) {
+	tier.Slow(t)
 	p := startPair(t)
 	proxyURL, batches := startBatchCounter(t, p.here.url)
 	for _, c := range foreignClients {

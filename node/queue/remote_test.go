@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/lease"
 	"workmanager/jobs/store"
 )
@@ -218,6 +219,7 @@ func TestRemote_noLeaseExpiresDuringASuspension(t *testing.T) {
 }
 
 func TestRemote_workersAreBounded(t *testing.T) {
+	tier.Slow(t)
 	a := newQueueWithClock(t)
 	for i := range maxWorkers {
 		if _, ok := jobstest.LeaseTo(t, a.Queue, jobstest.Far(fmt.Sprint(i))); ok {

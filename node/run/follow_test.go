@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/jobstest/tier"
 	. "workmanager/node/run"
 	"workmanager/node/run/shared"
 	"workmanager/web/client"
@@ -42,7 +41,6 @@ func echoJobs(ctx context.Context, c *client.Client) {
 }
 
 func TestShared_submitsFollowsAndResumesInBatches(t *testing.T) {
-	tier.Slow(t)
 	const total = 300
 	m := newNodeTestbed(t)
 	var workers sync.WaitGroup

@@ -87,19 +87,11 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-func testHostFiles(t *testing.T, m *testbed, sh string) {
-	m.test(t, "stdin, stdout and stderr are those of a local job", func(t *testing.T) {
-		large := string(bytes.Repeat([]byte("\x00\xff\r\n"), 1<<20))
-		writeFile(t, "b", large)
-		m.runOnHosts(t, 0, Config{Inputs: abc}, `cat; echo warning >&2`, "2/"+sh)
-		m.expect(t, "a\n"+large+"c\n", "warning\n")
-	})
-	m.test(t, "a host reports the usage", func(t *testing.T) {
-		sum := m.runOnHosts(t, 1, Config{Inputs: lines("1", "192")}, largeIf192, sh)
-		for host := range sum.Hosts {
-			m.expectLargest(t, sum, jobs.CleanHost(host))
-		}
-	})
+func TestHosts_getVariablesAndReturnFiles(t *testing.T) {
+	m := newTestbed(t)
+	installOnHosts(t)
+	sh := "env TMPDIR=" + t.TempDir() + " sh"
+
 	m.test(t, "a host gets the named variables and no token", func(t *testing.T) {
 		t.Setenv("WORKMANAGER_TOKEN", "secret")
 		t.Setenv("PASSED", "a b\n")
@@ -117,6 +109,21 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		expectFile(t, "res/*.out", names[1])
 		if info, err := os.Stat("in/*.d/tool"); err != nil || info.Mode()&0o100 == 0 {
 			t.Errorf("got %v and %v, want an executable", info, err)
+		}
+	})
+}
+
+func testHostFiles(t *testing.T, m *testbed, sh string) {
+	m.test(t, "stdin, stdout and stderr are those of a local job", func(t *testing.T) {
+		large := string(bytes.Repeat([]byte("\x00\xff\r\n"), 1<<20))
+		writeFile(t, "b", large)
+		m.runOnHosts(t, 0, Config{Inputs: abc}, `cat; echo warning >&2`, "2/"+sh)
+		m.expect(t, "a\n"+large+"c\n", "warning\n")
+	})
+	m.test(t, "a host reports the usage", func(t *testing.T) {
+		sum := m.runOnHosts(t, 1, Config{Inputs: lines("1", "192")}, largeIf192, sh)
+		for host := range sum.Hosts {
+			m.expectLargest(t, sum, jobs.CleanHost(host))
 		}
 	})
 	m.test(t, "a pattern that matches only the input fails the job, here and on a host", func(t *testing.T) {

@@ -39,7 +39,6 @@ type modelInvocation struct {
 var modelJobs = []string{"a", "b", "c", "d"}
 
 func TestJournal_matchesModel(t *testing.T) {
-	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	for seed := range uint64(tier.Of(2, 12)) {

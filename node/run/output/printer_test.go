@@ -8,12 +8,9 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-
-	"workmanager/jobs/jobstest/tier"
 )
 
 func TestPrinter_keepsOrderBeyondItsMemory(t *testing.T) {
-	tier.Slow(t)
 	var got, want bytes.Buffer
 	p := &Printer{Stdout: &got, Stderr: &got, KeepOrder: true, Dir: t.TempDir()}
 	const jobs = 12

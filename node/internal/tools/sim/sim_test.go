@@ -83,25 +83,27 @@ func TestSimulate(t *testing.T) {
 		s := run(t, Config{SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Repeats(1, 25)))
 		t.Logf("%+v", s)
 	})
-	t.Run("seeds_that_once_failed", func(t *testing.T) {
-		f, err := os.Open("testdata/seeds.txt")
+}
+
+func TestSimulate_seedsThatOnceFailed(t *testing.T) {
+	tier.Slow(t)
+	f, err := os.Open("testdata/seeds.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for in := bufio.NewScanner(f); in.Scan(); {
+		line, _, _ := strings.Cut(in.Text(), "#")
+		fields := strings.Fields(line)
+		if len(fields) == 0 {
+			continue
+		}
+		seed, err := strconv.ParseUint(fields[0], 10, 64)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("testdata/seeds.txt: %q: %v", in.Text(), err)
 		}
-		defer f.Close()
-		for in := bufio.NewScanner(f); in.Scan(); {
-			line, _, _ := strings.Cut(in.Text(), "#")
-			fields := strings.Fields(line)
-			if len(fields) == 0 {
-				continue
-			}
-			seed, err := strconv.ParseUint(fields[0], 10, 64)
-			if err != nil {
-				t.Fatalf("testdata/seeds.txt: %q: %v", in.Text(), err)
-			}
-			run(t, Config{SQLite: len(fields) > 1 && fields[1] == "sqlite", Dir: t.TempDir()}, seed, 1)
-		}
-	})
+		run(t, Config{SQLite: len(fields) > 1 && fields[1] == "sqlite", Dir: t.TempDir()}, seed, 1)
+	}
 }
 
 func TestSameSeedSameWorld(t *testing.T) {

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"workmanager/jobs/jobstest/tier"
 )
 
 // bootHost is a home and a temporary directory for bootScript, and a small stand-in for the binary.
@@ -51,7 +49,6 @@ func (h *bootHost) boot(login string) (path string, sends int, _ error) {
 }
 
 func TestBoot_installsAndCaches(t *testing.T) {
-	tier.Slow(t)
 	const cached = "home/.cache/workmanager/bin/hash/workmanager"
 	const damage = `mkdir -p home/.cache/workmanager/bin/hash; f=` + cached + `; : >$f; chmod +x $f; `
 	for _, c := range []struct {
