@@ -110,7 +110,7 @@ func (q *Queue) applyCommit(j *jobs.Job) (waits, leftOnDisk bool) {
 		// The job is new, or its Idempotency-Key was reused with other data.
 		q.table.Remove(j.ID)
 		// A job that was fetched for a worker precedes those on disk.
-		isFetched := j.OwnEpoch > 0 && q.fetch != nil
+		isFetched := j.OwnEpoch > 0 && q.fetcher.current != nil
 		if !isFetched && !q.window.hasRoomFor(int(j.Priority), q.table.Waiting()) && !q.table.OnCriticalPath(*j) {
 			q.window.skip(j)
 			return false, true

@@ -44,99 +44,24 @@ func (q *Queue) peerHeads() lease.Heads {
 	if reported == nil {
 		return lease.Heads{}
 	}
-
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if time.Since(q.givenAt) > peerTimeout {
-		q.given = lease.Heads{}
-	}
-	return reported.Merge(q.given)
+	return q.fetcher.withGiven(*reported)
 }
 
 // grantInPairOrder calls grantOrWant, and waits for the peer's jobs until it wants no more.
 func (q *Queue) grantInPairOrder(ctx context.Context, w jobs.Worker, c jobs.Capacity) grant {
 	theirs := q.peerHeads()
-	deadline := time.Now().Add(peerTimeout)
-	for {
-		g := q.grantOrWant(w, c, &theirs)
-		if g.outcome != peerComesFirst {
-			return g
-		}
-		theirs = g.fetch.wait(ctx, deadline)
+	g := q.grantOrWant(w, c, &theirs)
+	if g.outcome != peerComesFirst {
+		return g
 	}
-}
 
-// fetch is a call that moves jobs here from the peer. All workers share one at a time.
-type fetch struct {
-	deadline time.Time // no worker waits longer
-	cancel   context.CancelFunc
-	done     chan struct{}
-	heads    lease.Heads // valid after done; see wait
-}
-
-// wait returns the peer's new heads, or none if the worker should now lease from this node alone.
-func (f *fetch) wait(ctx context.Context, deadline time.Time) lease.Heads {
-	select {
-	case <-f.done:
-		return f.heads
-	case <-time.After(min(time.Until(deadline), time.Until(f.deadline))):
-	case <-ctx.Done():
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	for g.outcome == peerComesFirst {
+		theirs = g.fetch.wait(ctx)
+		g = q.grantOrWant(w, c, &theirs)
 	}
-	return lease.Heads{}
-}
-
-// mayFetch reports whether a worker may start or join a fetch. q.mu must be held.
-func (q *Queue) mayFetch() bool {
-	select {
-	case <-q.stopping:
-		return false
-	default:
-	}
-	if q.fetch != nil {
-		return time.Now().Before(q.fetch.deadline)
-	}
-	return !time.Now().Before(q.fetchAt)
-}
-
-// joinFetch returns the current fetch, or starts one from a peer with the given heads. q.mu must be held.
-func (q *Queue) joinFetch(wants []lease.Want, theirs lease.Heads) *fetch {
-	if q.fetch == nil {
-		ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
-		q.fetch = &fetch{deadline: time.Now().Add(peerTimeout), cancel: cancel, done: make(chan struct{})}
-		request := peersync.Fetch{Wants: wants, IsIdle: q.table.Waiting() == 0}
-		go q.runFetch(ctx, q.fetch, request, theirs) // endFetch waits for it
-	}
-	return q.fetch
-}
-
-func (q *Queue) runFetch(ctx context.Context, f *fetch, request peersync.Fetch, before lease.Heads) {
-	defer close(f.done)
-	defer f.cancel()
-	moved, after, err := q.pair.Fetch(ctx, request)
-
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.fetch = nil
-	q.given = after
-	switch now := time.Now(); {
-	case err != nil, now.After(f.deadline):
-		q.fetchAt = now.Add(peerTimeout)
-	case moved == 0 && after == before, moved == 0 && after == lease.Heads{}:
-		q.fetchAt = now.Add(stepInterval)
-	default:
-		f.heads = after
-	}
-}
-
-// endFetch cancels the current fetch, and waits for it.
-func (q *Queue) endFetch() {
-	q.mu.Lock()
-	f := q.fetch
-	q.mu.Unlock()
-	if f != nil {
-		f.cancel()
-		<-f.done
-	}
+	return g
 }
 
 // GiveWanted serves the peer's fetch. See sync.HashQueue.
@@ -150,7 +75,7 @@ func (q *Queue) GiveWanted(ctx context.Context, to string, f peersync.Fetch) (in
 	switch {
 	case len(q.rollbacks) > 0 || len(f.Wants) == 0:
 		// A job must not move while its row has a checkpoint that was rolled back.
-	case f.IsIdle && q.isDrainingTinyJobs(now):
+	case f.IsIdle && q.isDrainingTinyJobs():
 		// Moving these would only delay them, and nothing at the peer can overtake them.
 		held = q.table.TakeForTransfer(now, to, f.Wants[0].Jobs, stealMinIterations)
 	default:
@@ -166,10 +91,7 @@ func (q *Queue) GiveWanted(ctx context.Context, to string, f peersync.Fetch) (in
 // takeWanted selects the wanted jobs, and the peer's share of those behind them. q.mu must be held.
 func (q *Queue) takeWanted(now time.Time, to string, wants []lease.Want, theirCores int) (held []jobs.LeaseRef) {
 	share := float64(theirCores) / float64(theirCores+q.cores())
-	limit := maxMovedAhead
-	if time.Since(q.givenAt) > aheadPeriod {
-		limit = firstMovedAhead
-	}
+	limit := q.fetcher.aheadLimit()
 
 	before := q.table.Heads()
 	for _, want := range wants {
@@ -178,17 +100,15 @@ func (q *Queue) takeWanted(now time.Time, to string, wants []lease.Want, theirCo
 	}
 
 	if len(held) > 1 { // the peer leases a single job at once
-		q.given = q.given.Merge(before)
-		q.givenAt = time.Now()
-		q.fetchAt = time.Time{} // the peer is no longer empty
+		q.fetcher.recordGiven(before)
 	}
 	return held
 }
 
 // isDrainingTinyJobs reports whether this node's workers are leasing in bulk, and the next job is too small to be worth
 // moving. q.mu must be held.
-func (q *Queue) isDrainingTinyJobs(now time.Time) bool {
+func (q *Queue) isDrainingTinyJobs() bool {
 	top, _ := q.table.WaitingBy()
 	isTiny := top >= 0 && q.table.Heads()[top].Left < stealMinIterations
-	return isTiny && now.Sub(q.bulkGrantAt).Abs() < bulkPeriod
+	return isTiny && q.fetcher.isRecent(q.fetcher.bulkGrantAt, bulkPeriod)
 }

@@ -6,6 +6,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/lease"
+	peersync "workmanager/sync"
 )
 
 // Lease leases jobs to a worker. See worker.Source.
@@ -124,16 +125,17 @@ func (q *Queue) grantOrWant(w jobs.Worker, c jobs.Capacity, theirs *lease.Heads)
 	if isDraining, _ := q.roster.Draining(w); q.leasingBlocked || q.paused || isDraining {
 		c.Jobs = 0
 	}
-	if !q.mayFetch() {
+	if !q.fetcher.mayFetch() {
 		theirs = &lease.Heads{}
 	}
 
 	leases, wants := q.table.GrantOrWant(now, w.Key(), c, ttlOf(w), theirs)
 	if len(wants) > 0 {
-		return grant{outcome: peerComesFirst, fetch: q.joinFetch(wants, *theirs)}
+		request := peersync.Fetch{Wants: wants, IsIdle: q.table.Waiting() == 0}
+		return grant{outcome: peerComesFirst, fetch: q.fetcher.join(request, *theirs)}
 	}
 	if len(leases) >= lease.BulkJobs {
-		q.bulkGrantAt = now
+		q.fetcher.bulkGrantAt = now
 	}
 	if q.window.moreOnDisk && q.table.Waiting() < q.window.size/2 {
 		q.requestRefill()

@@ -94,5 +94,5 @@ func (q *Queue) Verify(ctx context.Context) error {
 // Stop ends all long polls; new requests are still served.
 func (q *Queue) Stop() {
 	q.stopOnce.Do(func() { close(q.stopping) })
-	q.endFetch()
+	q.fetcher.stop()
 }
