@@ -70,7 +70,7 @@ func (q *Queue) Load() peersync.Load {
 	l.Unsaved = d.unsaved
 	l.LongestLeft, l.JobRate = d.longestLeft, d.jobRate
 	l.Waiting = max(localCounts.Open-l.Leased, 0)
-	// A node that is behind grants no leases, so it reports no workers and no heads. The peer then steals the jobs.
+	// A node that is behind grants no leases, so it reports no workers and no heads. The peer then takes over the jobs.
 	if isBehind {
 		return l
 	}
