@@ -78,6 +78,10 @@ func (o *outbound) blobWait(w *Wait) time.Duration {
 
 // HasRow waits, like a write, until the peer has the row with lseq l, and returns the row's durability.
 func (o *outbound) HasRow(ctx context.Context, id jobs.ID, l jobs.LSeq) jobs.Durability {
+	if c := o.PeerCursor(); l <= c.BackTo && !c.Covers(l) { // the backfill may need minutes to get there
+		return jobs.Durability{Reason: reasonCatchup}
+	}
+
 	w := o.Expect([]jobs.ID{id})
 	o.SetLSeq(w, 0, l)
 	return o.Await(ctx, w, jobs.AckDefault)[0]

@@ -2,6 +2,7 @@ package sync
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -19,11 +20,12 @@ const consumeTimeout = 1200 * time.Millisecond
 
 // The calls of a consuming pull.
 const (
-	PullHold    = "hold"    // creates a hold: reserves for one response up to Top results of jobs whose home is the peer
-	PullRenew   = "renew"   // extends a hold
-	PullRelease = "release" // ends a hold
-	PullNote    = "note"    // records IDs as the results for Key
-	PullMark    = "mark"    // records that IDs were delivered to a client
+	PullHold    = "hold"     // creates a hold: reserves for one response up to Top results of jobs whose home is the peer
+	PullHoldIDs = "hold-ids" // creates a hold of IDs at a peer that is behind; the reply lists those that were free
+	PullRenew   = "renew"    // extends a hold
+	PullRelease = "release"  // ends a hold
+	PullNote    = "note"     // records IDs as the results for Key
+	PullMark    = "mark"     // records that IDs were delivered to a client
 )
 
 // PullCall is one call of a consuming pull.
@@ -38,6 +40,8 @@ type PullCall struct {
 	// Rivals has, with PullHold, the ascending completion times of the caller's results, in Unix microseconds. Only
 	// results that are among the oldest Top of both nodes are held. Release 0.9.0 ignores it.
 	Rivals []int64
+	// CanStandIn, with PullHold, lets a peer that is behind hold nothing. Releases up to 0.11.0 ignore it.
+	CanStandIn bool
 }
 
 // PullReply is the response to a PullCall.
@@ -49,6 +53,8 @@ type PullReply struct {
 	// Split means that each node has recorded results for the key that the other node lacks.
 	Other, Split bool
 	IDs          []jobs.ID
+	// IsBehind means that the caller should deliver the peer's results from its own copy, once it has read up to Last.
+	IsBehind bool
 }
 
 type pullBody struct {
@@ -61,6 +67,8 @@ type pullBody struct {
 	IDs    []byte  `json:"ids,omitempty"` // 16 bytes each
 	Want   bool    `json:"want,omitempty"`
 	Rivals []int64 `json:"rivals,omitempty"`
+
+	CanStandIn bool `json:"stand_in,omitempty"`
 }
 
 // MaxBody leaves room for all IDs of a key: 100,000 results take 2 MB.
@@ -73,6 +81,8 @@ type pullReplyBody struct {
 	Other   bool         `json:"other,omitempty"`
 	Split   bool         `json:"split,omitempty"`
 	IDs     []byte       `json:"ids,omitempty"` // 16 bytes each
+
+	IsBehind bool `json:"behind,omitempty"`
 }
 
 // Pull performs the peer's part of a consuming pull. The error wraps ErrNoPeer if the peer is
@@ -86,7 +96,7 @@ func (cl *client) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 		results, err := cl.Consume(ctx, c.Top, "", false)
 		return PullReply{Results: results}, err
 	}
-	in := pullBody{cl.net.caller, c.Do, c.Owner, c.Top, c.Hold, c.Key, packIDs(c.IDs), c.Want, c.Rivals}
+	in := pullBody{cl.net.caller, c.Do, c.Owner, c.Top, c.Hold, c.Key, packIDs(c.IDs), c.Want, c.Rivals, c.CanStandIn}
 	var out pullReplyBody
 	if err := cl.net.call(ctx, consumeTimeout, http.MethodPost, "/peer/pull", in, &out); err != nil {
 		if !errors.Is(err, ErrNoPeer) {
@@ -95,17 +105,20 @@ func (cl *client) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 		return PullReply{}, err
 	}
 	results, err := decodeResults(out.Results)
-	return PullReply{out.Hold, results, out.Last, out.Other, out.Split, unpackIDs(out.IDs)}, err
+	return PullReply{out.Hold, results, out.Last, out.Other, out.Split, unpackIDs(out.IDs), out.IsBehind}, err
 }
 
 func (s *server) servePull(w http.ResponseWriter, r *http.Request) {
 	serveCall(s, w, r, func(ctx context.Context, c *pullBody) (any, error) {
-		in := PullCall{Do: c.Do, Owner: c.Owner, Top: max(c.Top, 0), Hold: c.Hold, Key: c.Key, Want: c.Want, IDs: unpackIDs(c.IDs), Rivals: c.Rivals}
+		in := PullCall{Do: c.Do, Owner: c.Owner, Top: max(c.Top, 0), Hold: c.Hold, Key: c.Key, Want: c.Want, IDs: unpackIDs(c.IDs), Rivals: c.Rivals, CanStandIn: c.CanStandIn}
 		out, err := s.host.PullHere(ctx, in)
 		if err != nil {
 			return nil, err
 		}
-		return pullReplyBody{out.Hold, encodeResults(out.Results), out.Last, out.Other, out.Split, packIDs(out.IDs)}, nil
+		if out.IsBehind {
+			out.Last = s.out.newestToSend()
+		}
+		return pullReplyBody{out.Hold, encodeResults(out.Results), out.Last, out.Other, out.Split, packIDs(out.IDs), out.IsBehind}, nil
 	})
 }
 
@@ -200,6 +213,22 @@ func (s *server) serveConsume(w http.ResponseWriter, r *http.Request) {
 		}
 		return consumeReply{Results: encodeResults(found)}, nil
 	})
+}
+
+// Results is a list of results whose JSON is that of the other calls.
+type Results []jobs.Result
+
+// MarshalJSON implements json.Marshaler.
+func (r Results) MarshalJSON() ([]byte, error) { return json.Marshal(encodeResults(r)) }
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (r *Results) UnmarshalJSON(text []byte) (err error) {
+	var bodies []resultBody
+	if err := json.Unmarshal(text, &bodies); err != nil {
+		return err
+	}
+	*r, err = decodeResults(bodies)
+	return err
 }
 
 func decodeResults(wire []resultBody) ([]jobs.Result, error) {

@@ -23,6 +23,7 @@
 //	watch.go    wakes those long polls when a job ends
 //	leased.go   lists the leased jobs of both nodes
 //	consume.go  delivers each result to only one caller
+//	refer.go    refers pulls to the peer while this node is behind
 //	cancel.go   checks whether the peer has completed a cancelled job; cancelorder.go orders the jobs of a cancel
 //	retry.go    queues failed jobs again
 //	cache.go    completes or resumes a new job from an earlier result

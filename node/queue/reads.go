@@ -151,6 +151,13 @@ func (q *Queue) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, erro
 
 // Pull returns up to top of the newest results that the caller may see.
 func (q *Queue) Pull(ctx context.Context, top int) ([]jobs.Result, error) {
+	referred, err := q.referPull(ctx, pullQuery{Top: top})
+	if err != nil {
+		return nil, err
+	}
+	if referred != nil {
+		return referred.Results, nil
+	}
 	return q.store.ResultQueue.Newest(ctx, jobs.ViewOf(ctx), top)
 }
 

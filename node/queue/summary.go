@@ -104,8 +104,12 @@ func (q *Queue) pairWorkers() []api.WorkerStatus {
 }
 
 // queryPeer calls the peer's queryHandler for a topic.
-func queryPeer[Out any](ctx context.Context, q *Queue, topic string, in any) (out Out, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
+func queryPeer[Out any](ctx context.Context, q *Queue, topic string, in any) (Out, error) {
+	return queryPeerWithin[Out](ctx, q, statsTimeout, topic, in)
+}
+
+func queryPeerWithin[Out any](ctx context.Context, q *Queue, timeout time.Duration, topic string, in any) (out Out, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	arg, err := json.Marshal(in)
 	if err != nil {
