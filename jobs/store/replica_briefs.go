@@ -93,11 +93,11 @@ func (w *taskWriter) attachBriefToLastChange(r *row) (err error) {
 }
 
 // queryIn returns a function that reads a row in tx, and prepares each query once.
-func queryIn(ctx context.Context, tx *sql.Tx) func(string, ...any) scanner {
+func (s *core) queryIn(ctx context.Context, tx *sql.Tx) func(string, ...any) scanner {
 	stmts := map[string]*sql.Stmt{} // closed with tx
 	return func(query string, args ...any) scanner {
 		if stmts[query] == nil {
-			stmt, err := tx.PrepareContext(ctx, query) // closed with tx
+			stmt, err := s.prepareIn(ctx, tx, query)
 			if err != nil {
 				return failedRow{err}
 			}
@@ -105,6 +105,14 @@ func queryIn(ctx context.Context, tx *sql.Tx) func(string, ...any) scanner {
 		}
 		return stmts[query].QueryRow(args...)
 	}
+}
+
+// prepareIn returns a statement that is closed with tx. It does not parse a query that prepared has cached.
+func (s *core) prepareIn(ctx context.Context, tx *sql.Tx, query string) (*sql.Stmt, error) {
+	if stmt, ok := s.stmtCache.Load(query); ok {
+		return tx.StmtContext(ctx, stmt.(*sql.Stmt)), nil
+	}
+	return tx.PrepareContext(ctx, query)
 }
 
 // Version returns a job's row with the brief attached, or nil if no row is applied yet (see
@@ -124,7 +132,7 @@ func (s *core) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
 	}
 	out := r.toReplicated()
 	if err == nil {
-		err = s.addBrief(&out, r.n, queryIn(ctx, tx))
+		err = s.addBrief(&out, r.n, s.queryIn(ctx, tx))
 	}
 	return &out, s.readError("read a job", err)
 }
