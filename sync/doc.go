@@ -90,7 +90,7 @@
 //	pairing.go     which node may be the peer
 //	monitor.go     counters and rate-limited warnings
 //	transport.go   HTTP requests to the peer; dial.go chooses the address
-//	follow.go      sends the core's requests
+//	follow.go      sends the core's requests; chunksize.go chooses their size during a backfill
 //	serve.go       the routes below /peer/
 //	events.go      gossip: membership, hints and copies of rows
 //	blobs.go       fetches and serves blobs; inputcache.go fetches the inputs of failed jobs

@@ -122,19 +122,23 @@ func (f *follower) follow(ctx context.Context) {
 
 // fetchResult is a request for one chunk, with its reply or error.
 type fetchResult struct {
-	req   wire.Request
-	reply wire.Reply
-	err   error
+	req     wire.Request
+	reply   wire.Reply
+	err     error
+	took    time.Duration
+	isProbe bool // see chunkSizer
 }
 
 // followOnce sends a request and commits the reply. As long as the feed has more rows, it requests the next chunk during the
 // commit.
 func (f *follower) followOnce(ctx context.Context, addr string) error {
+	sizer := chunkSizer{oldRows: wire.MaxChunkRows, lastLocal: f.core.out.newestToSend()}
 	got := f.fetch(ctx, addr, f.core.Ask())
 	for {
 		if got.err != nil {
 			return got.err
 		}
+
 		var next chan fetchResult
 		if got.reply.End.More {
 			next = make(chan fetchResult, 1)
@@ -149,15 +153,26 @@ func (f *follower) followOnce(ctx context.Context, addr string) error {
 				return f.core.Take(context.WithoutCancel(ctx), got.req, got.reply) // Take returns the error
 			}
 			prefetch.Cursor = c.Next
-			go func() { next <- f.fetch(ctx, addr, prefetch) }()
+
+			rows, isProbe := sizer.next(f.now(), &c, f.core.out.newestToSend())
+			prefetch.Rows = min(prefetch.Rows, rows)
+			go func() {
+				result := f.fetch(ctx, addr, prefetch)
+				result.isProbe = isProbe
+				next <- result
+			}()
 		}
+
 		began := f.now()
 		err := f.core.Take(context.WithoutCancel(ctx), got.req, got.reply)
 		if next == nil {
 			return err
 		}
+		took := f.now().Sub(began)
+		sizer.record(len(got.reply.Rows), max(got.took, took), got.isProbe) // fetches and commits overlap
+
 		// After a slow commit, discard the prefetched chunk: it may claim to end a feed that has grown since.
-		isNextOutdated := f.now().Sub(began) >= stallTimeout
+		isNextOutdated := took >= stallTimeout
 		got = <-next
 		if err != nil || isNextOutdated {
 			return err
@@ -204,11 +219,14 @@ func (f *follower) fetch(ctx context.Context, addr string, request wire.Request)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(f.peer.idleTimeout(), func() { cancel(errPeerTimeout) })
 	defer watchdog.Stop()
+
 	got.req = request
+	began := f.now()
 	got.reply, got.err = f.get(ctx, addr, request, func() {
 		watchdog.Reset(max(f.peer.idleTimeout(), maxReplyPause))
 		f.cancelReply.Store(&cancel)
 	})
+	got.took = f.now().Sub(began)
 	if got.err != nil && ctx.Err() != nil {
 		got.err = context.Cause(ctx)
 	}

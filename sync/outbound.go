@@ -134,6 +134,13 @@ func (o *outbound) canAdvance(req wire.Request) bool {
 	return o.tail.last > req.Cursor.At
 }
 
+// newestToSend returns the lseq of the newest row that did not come from the peer.
+func (o *outbound) newestToSend() jobs.LSeq {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.lastToSend
+}
+
 // countRequest adds n to the number of the peer's open requests.
 func (o *outbound) countRequest(n int) {
 	o.mu.Lock()
