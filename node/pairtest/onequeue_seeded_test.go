@@ -36,6 +36,8 @@ func TestOneQueue_seeded(t *testing.T) {
 				}
 				p.computeThroughFaults(pick(p.rng, 8, 7, 4, 0))
 				p.consumeThroughQuarantine(pick(p.rng, 8, 7, 4, 0), []time.Duration{time.Second, 0, 70 * time.Millisecond}[seed%3])
+				p.serveThroughRecovery(p.y.replaceDisk)
+				p.serveThroughRecovery(p.y.start)
 			}); err != nil {
 				t.Error(err)
 			}
