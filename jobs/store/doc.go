@@ -150,6 +150,7 @@
 // [Replica] is the store's side of package sync:
 //
 //	replica_feed.go            serves this node's rows to the peer
+//	replica_feed_briefs.go     reads their briefs with one query
 //	replica_open_first.go      sends the open jobs ahead of a backfill
 //	replica_receive.go         merges the peer's rows
 //	replica_briefs.go          the details that accompany the row of a program job
