@@ -48,7 +48,7 @@ ON CONFLICT (worker, inside) DO UPDATE SET turn = ?3, barred = ?4, since = ?5, n
 	dropDoubtSQL = `DELETE FROM doubts WHERE id = ?1`
 	doubtsSQL    = `
 SELECT d.id, d.disputed FROM doubts AS d LEFT JOIN jobs AS j ON j.id = d.id
-ORDER BY d.disputed DESC, j.pulled, d.at, j.done_at LIMIT ?1`
+ORDER BY d.disputed DESC, j.pulled, row_number() OVER (PARTITION BY d.at, j.pulled ORDER BY j.done_at DESC), d.at LIMIT ?1`
 	countDoubtsSQL = `SELECT count(*) FROM doubts`
 )
 
@@ -151,7 +151,8 @@ func (s *Replica) Quarantines(ctx context.Context) ([]jobs.Quarantine, error) {
 }
 
 // Doubts returns up to limit jobs whose values must be recomputed: the disputed jobs first, then those that no
-// consumer has pulled, and within each group the oldest first.
+// consumer has pulled. Within each group the quarantines take turns, each with its newest results first, since a worker
+// that goes bad is wrong at the end.
 func (s *Replica) Doubts(ctx context.Context, limit int) ([]Doubt, error) {
 	out, err := sqlrows.Collect(ctx, s.query, doubtsSQL, func(r scanner) (d Doubt, err error) {
 		var id []byte

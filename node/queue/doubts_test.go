@@ -112,3 +112,23 @@ func TestConsume_holdEndsAnHourAfterTheQuarantine(t *testing.T) {
 		a.wantConsumed("", 2)
 	})
 }
+
+func TestDoubts_beginWithTheNewestResultOfEachWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newVerifiedQueue(t, 0)
+		var newest []map[jobs.ID]jobs.Value
+		for _, worker := range []string{"first", "second"} {
+			a.completeBy(worker, 20)
+			time.Sleep(time.Second)
+			newest = append(newest, a.completeBy(worker, 1))
+			jobstest.Check(t, a.OrderQuarantine(t.Context(), api.QuarantineAdd, worker, "", ""))
+		}
+
+		doubts := jobstest.Must(a.store.Replica.Doubts(t.Context(), 2))
+		for i, want := range newest {
+			if _, ok := want[doubts[i].ID]; !ok {
+				t.Errorf("recheck %d is not of that worker's newest result", i)
+			}
+		}
+	})
+}

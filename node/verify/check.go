@@ -48,31 +48,53 @@ func (v *Verifier) next(ctx context.Context) (*check, error) {
 	return v.pop(), nil
 }
 
-// pop returns the next check, or nil: jobs with conflicting hashes (disputes), then results of faulty workers
-// (suspects), then randomly chosen reports (samples).
+// pop returns the next check, or nil. Randomly chosen reports (samples) take turns with the rechecks of whole jobs.
+// Those may take hours, so they also leave a lane free.
 func (v *Verifier) pop() *check {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for {
-		switch {
-		case len(v.disputes) > 0:
-			c := v.disputes[0]
-			v.disputes = v.disputes[1:]
+
+	hasRoom := v.rechecks < max(v.exec.Lanes()-1, 1)
+	if hasRoom && (len(v.samples) == 0 || !v.isSamplesTurn) {
+		if c := v.popRecheck(); c != nil {
+			v.isSamplesTurn = true
 			return c
-		case len(v.suspects) > 0:
-			n := len(v.suspects) - 1
-			c := v.suspects[n]
-			v.suspects = v.suspects[:n]
-			if v.byJob[c.id] == c { // otherwise a dispute has replaced the check
-				return c
-			}
-		case len(v.samples) > 0:
-			c := v.samples[0]
-			v.samples = v.samples[1:]
-			return c
-		default:
-			return nil
 		}
+	}
+
+	if len(v.samples) == 0 {
+		return nil
+	}
+	c := v.samples[0]
+	v.samples = v.samples[1:]
+	v.isSamplesTurn = false
+	return c
+}
+
+// popRecheck returns a job with conflicting hashes (a dispute), or else a result of a faulty worker, or nil.
+// The caller holds mu.
+func (v *Verifier) popRecheck() *check {
+	if len(v.disputes) > 0 {
+		c := v.disputes[0]
+		v.disputes = v.disputes[1:]
+		return c
+	}
+
+	for n := len(v.suspects) - 1; n >= 0; n-- {
+		c := v.suspects[n]
+		v.suspects = v.suspects[:n]
+		if v.byJob[c.id] == c { // otherwise a dispute has replaced the check
+			return c
+		}
+	}
+	return nil
+}
+
+// countRunning adds n to the number of running checks like c.
+func (v *Verifier) countRunning(c *check, n int) {
+	v.running.Add(int64(n))
+	if c.reason != sampled {
+		v.rechecks += n
 	}
 }
 
@@ -119,7 +141,7 @@ func (v *Verifier) hasPending() bool {
 
 // step advances each running check by a batch of iterations, and reports whether any check was running.
 func (v *Verifier) step(ctx context.Context) (bool, error) {
-	for v.exec.Free() > 0 && len(v.toConfirm) < v.exec.Lanes() { // a check that has begun cannot be overtaken
+	for v.exec.Free() > 0 && len(v.toConfirm) <= v.exec.Lanes() {
 		c, err := v.next(ctx)
 		if err != nil {
 			return true, err
@@ -134,7 +156,7 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 		}
 		if ok {
 			v.exec.Add(hashchain.Chain[*check]{Tag: c, Done: c.from.Done, Iterations: c.stops[0], Value: c.from.Value})
-			v.running.Add(1)
+			v.countRunning(c, 1)
 		}
 	}
 
@@ -148,7 +170,10 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 			v.exec.Add(hashchain.Chain[*check]{Tag: c, Done: c.stops[n-1], Iterations: c.stops[n], Value: ch.Value})
 		case c.reason == sampled && len(v.mismatches(c, c.values)) == 0:
 			v.checked.Add(1)
-			v.running.Add(-1)
+			v.countRunning(c, -1)
+		case c.reason == sampled: // its worker goes on until the error is confirmed
+			c.referenceAt = c.from
+			v.toConfirm = slices.Insert(v.toConfirm, 0, c)
 		default:
 			c.referenceAt = c.from
 			v.toConfirm = append(v.toConfirm, c)
@@ -158,7 +183,7 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 	if len(v.toConfirm) > 0 {
 		if c := v.toConfirm[0]; c.advanceReference() {
 			v.toConfirm = v.toConfirm[1:]
-			v.running.Add(-1)
+			v.countRunning(c, -1)
 			if err := v.finish(ctx, c); err != nil {
 				v.requeue(c)
 				return true, err

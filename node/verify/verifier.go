@@ -59,6 +59,9 @@ type Verifier struct {
 	exec      *hashchain.Executor[*check] // used by Check only
 	toConfirm []*check                    // checks waiting for the reference computation; used by Check only
 
+	rechecks      int  // running checks that are not samples; used by Check only
+	isSamplesTurn bool // see pop; used by Check only
+
 	saveMu sync.Mutex // serializes the commits of quarantines and of sweeps
 
 	mu           sync.Mutex // guards the rest
