@@ -32,6 +32,7 @@ func TestOneQueue(t *testing.T) {
 		"batch_ends_at_more_urgent_jobs_of_peer": batchEndsAtUrgentJobs,
 		"lower_priority_of_peer_gets_its_share":  lowerPriorityGetsShare,
 		"critical_chain_of_peer_starts_early":    criticalChainStartsEarly,
+		"critical_path_follows_reported_lanes":   criticalPathFollowsLanes,
 		"busy_nodes_move_no_small_jobs":          busyNodesMoveNothing,
 		"silent_peer_costs_at_most_a_second":     silentPeerCostsASecond,
 		"restarts_keep_lease_and_checkpoints":    restartsKeepLease,
@@ -139,6 +140,26 @@ func criticalChainStartsEarly(p *virtualPair) {
 	long := p.y.enqueueChain(1e9, 0, 0)
 	p.sleep(heartbeats)
 	p.require(countLeased(p.x.leaseChains(w, 1), []jobs.ID{long}) == 1, "the longest chain waits")
+}
+
+// criticalPathFollowsLanes has a chain with a 36th of all work, which is critical with more lanes than any node has.
+func criticalPathFollowsLanes(p *virtualPair) {
+	wide, narrow := nthWorker(0), nthWorker(1)
+	wide.Lanes, narrow.Lanes = 64, 1
+	for _, n := range p.nodes() {
+		n.leaseChains(wide, 1)
+		var ids []jobs.ID
+		for range 70 {
+			ids = append(ids, p.x.enqueueChain(1e6, 0, 0))
+		}
+		long := p.x.enqueueChain(2e6, 0, 0)
+		p.sleep(2 * time.Second)
+		p.require(countLeased(p.x.leaseChains(narrow, 2), []jobs.ID{long}) == 1, "the longest chain waits, with 64 lanes at %s", n)
+
+		_, err := p.x.queue.Cancel(p.ctx, append(ids, long), false, jobs.AckDefault)
+		p.must(err)
+		p.sleep(20 * time.Second) // the nodes forget the workers
+	}
 }
 
 func busyNodesMoveNothing(p *virtualPair) {

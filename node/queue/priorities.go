@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -16,17 +17,36 @@ const lowPriorityPageSize = 16
 // updateCapacityEstimate gives the lease table the number of lanes of all workers, and the amount of work that is only on
 // disk or at the peer. open is the remaining iterations of this node's open jobs. q.mu must be held.
 func (q *Queue) updateCapacityEstimate(open jobs.Work, peer *peersync.Load) {
-	lanes := int(peer.Workers) * hashchain.Lanes()
+	lanes := q.peerLanes(int(peer.Workers))
 	for _, s := range q.workers {
-		// Assume that other machines have about as many lanes per core as this one.
-		lanes += max(s.worker.Cores, 1) * hashchain.Lanes()
+		lanes += countLanes(s.worker.Cores, s.worker.Lanes)
 	}
+
 	var more jobs.Work
 	if in := q.table.Remaining(); q.window.moreOnDisk && (open.Hi > in.Hi || open.Hi == in.Hi && open.Lo > in.Lo) {
 		more = open.Sub(in.Lo)
 		more.Hi -= in.Hi
 	}
 	q.table.SetOutlook(lanes, more.Plus(peer.Remaining))
+}
+
+// peerLanes returns the lanes of the given number of cores at the peer, whose summary may be a second older.
+func (q *Queue) peerLanes(cores int) int {
+	knownCores, knownLanes := 0, 0
+	for _, w := range q.peerSummary().Workers {
+		knownCores += w.Cores
+		knownLanes += countLanes(w.Cores, w.Lanes)
+	}
+
+	if knownCores == 0 {
+		return cores * hashchain.Lanes()
+	}
+	return cores * knownLanes / knownCores
+}
+
+// countLanes returns the lanes of a worker. One that reports none is assumed to be like this machine.
+func countLanes(cores, lanesPerCore int) int {
+	return max(cores, 1) * cmp.Or(lanesPerCore, hashchain.Lanes())
 }
 
 // loadLowerPriorities reads the oldest few jobs of each lower priority into the table while urgent jobs keep it full.
