@@ -149,6 +149,10 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		t.Cleared = max(r.StartsFrom-1, 0)
 	}
 	if isOtherState {
+		isSameLease := r.Attempt == t.Attempt && r.Worker == t.Worker && r.Phase == Leased
+		if !isSameLease && j.Rank != Completed { // both nodes may have leased the job
+			t = t.rememberHolder()
+		}
 		if t.Attempt != r.Attempt || t.Phase != r.Phase {
 			t.Period = 0
 		}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -305,6 +306,9 @@ type Task struct {
 	// Released is the latest lease that was released without a known start. The start is cleared if it still arrives.
 	Released Start `json:"released,omitzero"`
 
+	// Former lists the latest leases that this node has seen end without a Try, as ATTEMPT/WORKER. It is not replicated.
+	Former []string `json:"former,omitempty"`
+
 	// VoidTickets identifies the latest tickets that are no longer valid even for delivering an output, oldest first.
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
 
@@ -431,11 +435,17 @@ func (t Task) Holder() string {
 // worker. Task.Tries does not record attempt numbers, so for an ended lease the result has the workers of all
 // recorded attempts.
 func (t Task) Holders(attempt int) (names []string) {
+	for _, lease := range t.Former {
+		if name, ok := strings.CutPrefix(lease, attemptPrefix(attempt)); ok {
+			names = append(names, name)
+		}
+	}
+
 	switch {
 	case attempt > t.Attempt:
-		return []string{""}
+		return append(names, "")
 	case attempt == t.Attempt && (t.Phase == Leased || t.Holder() != ""):
-		return []string{t.Holder()}
+		return append(names, t.Holder())
 	}
 	for _, try := range t.Tries {
 		names = append(names, try.Worker)
@@ -496,10 +506,24 @@ func (t Task) Fail(now time.Time, why string, final bool) Task {
 
 // HandBack releases the lease without recording an attempt.
 func (t Task) HandBack() Task {
+	t = t.rememberHolder()
 	t.Phase, t.Worker, t.Since, t.Due, t.Done = Ready, "", time.Time{}, time.Time{}, 0
 	t.Returned, t.TimeoutAt = true, time.Time{}
 	return t
 }
+
+// rememberHolder adds the latest lease to Former, so that its worker can still deliver an output.
+func (t Task) rememberHolder() Task {
+	if t.Holder() == "" {
+		return t
+	}
+	if lease := attemptPrefix(t.Attempt) + t.Holder(); !slices.Contains(t.Former, lease) {
+		t.Former = append(slices.Clip(t.Former[max(0, len(t.Former)+1-MaxTries):]), lease)
+	}
+	return t
+}
+
+func attemptPrefix(attempt int) string { return strconv.Itoa(attempt) + "/" }
 
 // VoidTicket invalidates the ticket that tag identifies, by adding tag to VoidTickets. Only the latest MaxTries
 // tags are kept.

@@ -1,8 +1,11 @@
 package tasks
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
+	"io"
 	"slices"
 	"time"
 
@@ -127,16 +130,51 @@ func (d *Dispatcher) checkLeaseHolder(ctx context.Context, ticket string) error 
 	if !found { // the caller's next call to the store reports the missing job
 		return nil
 	}
-	holders := task.Holders(attempt)
+
+	worker, holders := jobs.WorkerOf(ctx), task.Holders(attempt)
 	switch {
-	case slices.Contains(holders, jobs.WorkerOf(ctx)):
+	case worker != task.Holder() && d.roster.IsQuarantined(worker):
+		// A quarantine revokes only the lease that the row names.
+	case slices.Contains(holders, worker):
 		return nil
 	case slices.Contains(holders, ""):
 		return d.checkRegistered(ctx, id)
+	case d.isHolderAtPeer(ctx, ticket):
+		return nil
 	case attempt == task.Attempt && task.Holder() != "":
 		return errNoLease
 	}
 	return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended; stop working on it", id)
+}
+
+const holdersTopic = "holders"
+
+// isHolderAtPeer reports whether the peer knows the worker of ctx as a holder of the ticket's lease. If both nodes have
+// leased one attempt, only the node whose lease has lost the merge knows its worker.
+func (d *Dispatcher) isHolderAtPeer(ctx context.Context, ticket string) bool {
+	body, err := d.pair.Query(ctx, holdersTopic, ticket)
+	if err != nil {
+		return false
+	}
+	defer body.Close() //nolint:errcheck // read-only
+
+	var holders []string
+	return json.NewDecoder(body).Decode(&holders) == nil && slices.Contains(holders, jobs.WorkerOf(ctx))
+}
+
+// serveHolders answers the peer's isHolderAtPeer.
+func (d *Dispatcher) serveHolders(ctx context.Context, ticket string) (io.ReadCloser, error) {
+	id, attempt, err := d.leases.ParseTicket(ticket)
+	if err != nil {
+		return nil, err
+	}
+	task, _, err := d.taskTable.Task(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+
+	text, err := json.Marshal(task.Holders(attempt))
+	return io.NopCloser(bytes.NewReader(text)), err
 }
 
 // checkRegistered is the check for a lease whose holder is unknown, because the peer failed before

@@ -78,6 +78,8 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	}
 	_, isRefused := errors.AsType[*ReportError](err)
 	switch {
+	case err == nil && job.Lease.IsIgnored():
+		log(slog.LevelWarn, "output ignored", "reason", "the lease had ended")
 	case err == nil:
 		level := slog.LevelInfo
 		if t.isPrefetch && result.Duration <= prefetchTime { // log short jobs at debug level: there may be thousands a second

@@ -262,3 +262,27 @@ func bytesWritten(t *testing.T) int {
 	n, _ := strconv.Atoi(regexp.MustCompile(`wchar: (\d+)`).FindStringSubmatch(string(text))[1]) // digits
 	return n
 }
+
+func TestWorker_logsAnIgnoredOutput(t *testing.T) {
+	t.Parallel()
+	c := startNodeWithStoppedClock(t)
+	id := submit(t, c, shell("echo output"))
+
+	// The job is cancelled while its output is on the way.
+	late, _ := countRequests(t, c, false)
+	transport := late.HTTP.Transport
+	late.HTTP.Transport = roundTripFunc(func(r *http.Request) (*http.Response, error) {
+		if r.URL.Path == "/v1/leases" {
+			_, _ = c.Cancel(r.Context(), id, false, jobs.AckDefault) // awaitJob shows a failure
+		}
+		return transport.RoundTrip(r)
+	})
+	w := startEagerWorker(t, late)
+	awaitJob(t, c, id, hasEnded)
+	awaitJob(t, c, submit(t, c, shell("true")), hasEnded)
+
+	w.stop()
+	if log := w.log.String(); !strings.Contains(log, "output ignored") {
+		t.Errorf("the log lacks the ignored output:\n%s", log)
+	}
+}
