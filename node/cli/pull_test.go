@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"workmanager/node/cli/internal/service"
@@ -84,5 +85,28 @@ func TestPull_closedStdoutLosesNoResults(t *testing.T) {
 	}
 	if code, log := run(&head{}, "--consume=false", "--key", "x"); code != term.ExitUsage {
 		t.Errorf("--key without --consume: exit code %d, %s", code, log)
+	}
+}
+
+func TestPull_refusalAfterLostResponseNamesKey(t *testing.T) {
+	for _, status := range []int{http.StatusForbidden, http.StatusNotFound, http.StatusInternalServerError, http.StatusServiceUnavailable} {
+		var requests atomic.Int32
+		handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if requests.Add(1) == 1 {
+				panic(http.ErrAbortHandler)
+			}
+			w.Header().Set("Retry-After", "0")
+			w.WriteHeader(status)
+		})
+		a, b := httptest.NewServer(handler), httptest.NewServer(handler)
+		t.Cleanup(a.Close)
+		t.Cleanup(b.Close)
+
+		var out bytes.Buffer
+		args := []string{"workmanager", "pull", "--consume", "--top", "1", "--key", "a$b", "--node", a.URL + "," + b.URL}
+		code := Main(t.Context(), args, strings.NewReader(""), &out, &out)
+		if code == term.ExitDone || !strings.Contains(out.String(), "--key 'a$b' ") {
+			t.Errorf("status %d: exit code %d, %q, want a failure with the quoted key", status, code, &out)
+		}
 	}
 }

@@ -1,10 +1,13 @@
 package client_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -69,5 +72,27 @@ func TestKind_ofDotsReachesProgramRoutes(t *testing.T) {
 				t.Errorf("%s(%q): %v", call, kind, err)
 			}
 		}
+	}
+}
+
+func TestConsume_errorNamesGeneratedKey(t *testing.T) {
+	node := &record{f: func(n int, w http.ResponseWriter, _ *http.Request) {
+		if n == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		w.WriteHeader(http.StatusForbidden)
+	}}
+	s := httptest.NewServer(node)
+	defer s.Close()
+	c := &client.Client{URLs: []string{s.URL}, WaitMin: time.Millisecond}
+	defer c.Close()
+
+	_, err := c.Consume(t.Context(), 10, "")
+	e, ok := errors.AsType[*client.ConsumeError](err)
+	if !ok || e.Key != node.keys[0] || !strings.Contains(err.Error(), e.Key) {
+		t.Errorf("got %v, want a ConsumeError with the key of %q", err, node.keys)
+	}
+	if got := jobs.CodeOf(err); got != jobs.CodeForbidden {
+		t.Errorf("got code %q, want that of the refusal", got)
 	}
 }

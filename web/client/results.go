@@ -19,17 +19,37 @@ func (c *Client) Pull(ctx context.Context, top int) ([]jobs.Result, error) {
 }
 
 // Consume returns the oldest results and marks them as delivered. Repeating a key returns the
-// same results. An empty key is replaced by a random key, so that the client's own retries lose no result.
+// same results, so repeat a failed call with its key: it may have consumed results. An empty key is replaced by a
+// random key, which a failed call returns in a [*ConsumeError].
+//
+// An empty list does not mean that no result is left, since a slow peer's results and doubted results are skipped.
 func (c *Client) Consume(ctx context.Context, top int, key string) ([]jobs.Result, error) {
-	if key == "" {
-		k, err := c.newKey()
-		if err != nil {
-			return nil, err
-		}
-		key = k
+	if key != "" {
+		return c.pull(ctx, top, true, key)
 	}
-	return c.pull(ctx, top, true, key)
+
+	key, err := c.newKey()
+	if err != nil {
+		return nil, err
+	}
+	results, err := c.pull(ctx, top, true, key)
+	if err != nil { // even a refusal may follow an attempt whose response was lost
+		return nil, &ConsumeError{Key: key, Err: err}
+	}
+	return results, nil
 }
+
+// ConsumeError is the error of a [Client.Consume] that generated its own key.
+type ConsumeError struct {
+	Key string // pass it to Consume to get the results that the failed call may have consumed
+	Err error
+}
+
+func (e *ConsumeError) Error() string {
+	return fmt.Sprintf("consume results with key %s: %v", e.Key, e.Err)
+}
+
+func (e *ConsumeError) Unwrap() error { return e.Err }
 
 func (c *Client) pull(ctx context.Context, top int, consume bool, key string) ([]jobs.Result, error) {
 	r := request{method: http.MethodPost, path: "/pullCompleted", query: url.Values{"top": {strconv.Itoa(top)}}}

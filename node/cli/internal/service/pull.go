@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
+	"workmanager/node/run/template"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -21,11 +23,11 @@ func PullCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 		Description: "Without --consume, prints the newest N results, newest first, and changes nothing.\n" +
 			"With --consume, prints the oldest N unconsumed results and marks them as consumed.\n" +
 			"To read every result in order, with a resumable cursor, use 'workmanager results'.\n\n" +
-			"If consumed results cannot be printed, they are not lost: the error gives a --key with\n" +
-			"which the same command prints them again.",
+			"If --consume fails, the error gives a --key. Repeat the command with it to print the\n" +
+			"results that were already consumed. Fewer than N results do not mean that none is left.",
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "top", Usage: "print at most `N` results (required)", DefaultText: "none"},
-			&cli.BoolFlag{Name: "consume", Usage: "return each result only once, oldest first", DisableDefaultText: true},
+			&cli.BoolFlag{Name: "consume", Usage: "take the oldest results off the list", DisableDefaultText: true},
 			&cli.StringFlag{Name: "key", Usage: "idempotency `KEY` for --consume: the same key returns the same results", DefaultText: "random"},
 			term.NodeFlag(),
 			term.LinesFlag(term.FormatID),
@@ -71,15 +73,22 @@ func pull(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if err == nil {
 		err = out.end()
 	}
-	if err == nil || got == 0 && jobs.CodeOf(err) != "" { // the request was rejected, so nothing was consumed
+	// An invalid request consumes nothing. Any other refusal may follow an attempt whose response was lost.
+	if err == nil || got == 0 && jobs.CodeOf(err) == jobs.CodeInvalid {
 		return err
 	}
-	f := *term.Classify(c.Context, err)
+	return withKeyHint(c.Context, err, key)
+}
+
+// withKeyHint adds to the hint of err how to repeat a consuming pull.
+func withKeyHint(ctx context.Context, err error, key string) error {
+	f := term.Classify(ctx, err)
+	f.Err = errors.New(f.Err.Error()) // a wrapped client.Trouble would replace the hint
 	if f.Hint != "" {
 		f.Hint += "; "
 	}
-	f.Hint += fmt.Sprintf("no consumed result is lost: repeat the command with --key %s to print them all again", key)
-	return &f
+	f.Hint += fmt.Sprintf("results may have been consumed: repeat the command with --key %s to print them all", template.Quote(key))
+	return f
 }
 
 // PullPage is the maximum number of results that are consumed but not yet printed.
