@@ -8,7 +8,7 @@ type AuditStatus struct {
 	Checked  int64   `json:"checked"`  // reports and jobs checked
 	Wrong    int64   `json:"wrong"`    // checks that found a wrong value
 	Settled  int64   `json:"settled"`  // jobs whose value was decided by recomputation
-	Skipped  int64   `json:"skipped"`  // sampled or suspect results skipped because the verifier was at capacity
+	Skipped  int64   `json:"skipped"`  // sampled or doubted results skipped because the verifier was at capacity
 	Disputed int     `json:"disputed"` // jobs with conflicting values, waiting to be recomputed
 	Doubted  int     `json:"doubted"`  // results from workers that got another job wrong, waiting to be recomputed
 	Samples  int     `json:"samples"`  // sampled reports waiting to be checked

@@ -118,8 +118,8 @@ export function listProblems(s) {
   for (const kind of conflicts) list.push(kind + " was registered as two different programs. The later registration is used; add the correct program again.");
   if (s.alarms > conflicts.length) list.push(plural(s.alarms - conflicts.length, "alarm") + ": conflicting values for a job. See this node's log.");
   for (const q of s.audit.quarantined.slice(0, 3)) list.push("Worker " + q.worker + " is quarantined: " + q.reason + ".");
-  const suspect = s.audit.disputed + (s.audit.quarantined.length ? s.audit.doubted : 0); // otherwise these are routine samples
-  if (suspect > 0) list.push(plural(suspect, "suspect hash value") + " to be recomputed.");
+  const doubted = s.audit.disputed + (s.audit.quarantined.length ? s.audit.doubted : 0); // otherwise these are routine samples
+  if (doubted > 0) list.push(plural(doubted, "doubted hash value") + " to be recomputed.");
   if (s.content?.lost_jobs > 0) list.push(plural(s.content.lost_jobs, "job") + " lost an input or output (" + s.content.last_loss + "). See this node's log.");
   if (s.peer.compare.alarms > 0) list.push(plural(s.peer.compare.alarms, "job") + " damaged, or still different between the nodes after a repair. See this node's log.");
   for (const { jobs, cause, program, advice } of s.stranded ?? []) {

@@ -225,12 +225,12 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	for _, b := range s.Audit.Quarantined[:min(len(s.Audit.Quarantined), 5)] {
 		fmt.Fprintf(stdout, "QUARANTINED: worker %s, since %s: %s\n", b.Worker, b.At.Local().Format(time.DateTime), b.Reason)
 	}
-	suspect := s.Audit.Disputed
+	doubted := s.Audit.Disputed
 	if len(s.Audit.Quarantined) > 0 { // otherwise these are routine samples
-		suspect += s.Audit.Doubted
+		doubted += s.Audit.Doubted
 	}
-	if suspect > 0 {
-		fmt.Fprintf(stdout, "%s to be recomputed.\n", jobs.Plural(suspect, "suspect hash value"))
+	if doubted > 0 {
+		fmt.Fprintf(stdout, "%s to be recomputed.\n", jobs.Plural(doubted, "doubted hash value"))
 	}
 	for _, line := range slices.Concat(describeClientLimit(s), otherPeerProblems(s), doctor.CertificateProblems(s)) {
 		fmt.Fprintln(stdout, line)
