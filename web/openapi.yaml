@@ -35,8 +35,8 @@ info:
     /v1/contents/{sha512}`. Nodes never execute programs.
 
     **Results.** A returned value never changes. `POST /pullCompleted` returns the newest ones,
-    `GET /v1/results` returns all of them in order, after a cursor. Delivery is at least once:
-    after the loss of a node a result may be delivered again, so compare ids.
+    `GET /v1/results` returns all of them in order, after a cursor. A result may be delivered
+    again, so compare ids.
 
     **Retention.** A finished job and its value are deleted after the retention time, by default 30 days
     from the job's end. `GET /v1/status` returns the retention time. `DELETE /v1/jobs/{id}?purge=true`
@@ -160,21 +160,19 @@ paths:
         anything.
 
         With `consume=true`, returns the oldest results first and withholds them from other clients.
-        Results are marked as pulled once the response is written, and are delivered again if the
-        connection breaks or a node is lost. Delivery is exactly once while the nodes are connected and
-        at least once in every case, so compare ids. A consumed result leaves this list but remains in
+        Results are marked as pulled once the response is written, even if it never arrives. So send a new
+        `Idempotency-Key` with each pull, and repeat a failed pull with the same key. The manual's page
+        "Guarantees and failures" has the promise of delivery. A consumed result leaves this list but remains in
         `GET /v1/jobs/{id}` and `GET /v1/results` until retention ends.
 
         A node holds back the results that it doubts, as after a quarantine, until it has recomputed them,
         but for an hour at most. Newer results pass them, and an empty response may leave such results.
         `audit.doubted` and `audit.disputed` in the status of each node count them.
 
-        Send an `Idempotency-Key` to survive a lost response: a repeat at either node returns the same
-        results.
-
         The order covers both nodes. A node returns only its own results if the
-        peer does not respond within 1.2 s, and waits at most a second for a slow transfer. Repeat until
-        a response is empty.
+        peer does not respond within 1.2 s, and waits at most a second for a slow transfer. So an empty
+        response does not mean that nothing is left. A consumer is done when it has the id of every job that
+        it expects.
 
         A consuming response has `Workmanager-Durability`. `both`: the nodes are in sync, so no other
         client gets these results, and both nodes have recorded the key, if any. `local`: the peer may
