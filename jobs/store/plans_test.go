@@ -58,6 +58,9 @@ func TestPlans(t *testing.T) {
 		"owned_consume":   {ownedOldestSQL, "SEARCH jobs USING INDEX jobs_owner_pull (owner=? AND home=? AND done_at>?); CORRELATED SCALAR SUBQUERY 1; SEARCH d USING PRIMARY KEY (id=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
 
 		"feed": {feedSQL, "SEARCH jobs USING INDEX jobs_feed (lseq>? AND lseq<?)"},
+
+		"briefs of the feed": {feedBriefsSQL, "SEARCH j USING INDEX jobs_feed (lseq>? AND lseq<?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SEARCH a USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},
+
 		"heads": {headsSQL, "SCAN CONSTANT ROW; SCALAR SUBQUERY 1; SEARCH jobs USING COVERING INDEX jobs_feed; SCALAR SUBQUERY 2; SEARCH meta USING PRIMARY KEY (k=?); " +
 			"SCALAR SUBQUERY 3; SEARCH jobs USING COVERING INDEX jobs_results (rseq>?); SCALAR SUBQUERY 4; SEARCH meta USING PRIMARY KEY (k=?)"},
 		"insert":       {insertJobsSQL(8), "SCAN 8-ROW VALUES CLAUSE"},
@@ -72,7 +75,7 @@ func TestPlans(t *testing.T) {
 		"open_tasks":        {openTasksSQL, byN + "; LIST SUBQUERY 3; SEARCH t USING INDEX tasks_listed (tally=? AND created_at>?); LIST SUBQUERY 2; " + tallies + "USE TEMP B-TREE FOR ORDER BY; USE TEMP B-TREE FOR ORDER BY"},
 		"oldest_raised":     {oldestRaisedSQL, "SEARCH jobs USING INDEX jobs_raised (gc_after>?)"},
 
-		"doubts":          {doubtsSQL, "SCAN d USING COVERING INDEX doubts_next; SEARCH j USING INDEX sqlite_autoindex_jobs_1 (id=?) LEFT-JOIN; USE TEMP B-TREE FOR LAST 3 TERMS OF ORDER BY"},
+		"doubts":          {doubtsSQL, "CO-ROUTINE (subquery-2); SCAN d USING COVERING INDEX doubts_next; SEARCH j USING INDEX sqlite_autoindex_jobs_1 (id=?) LEFT-JOIN; USE TEMP B-TREE FOR ORDER BY; SCAN (subquery-2); USE TEMP B-TREE FOR ORDER BY"},
 		"checkpointed":    {checkpointedSQL, "SEARCH jobs USING INDEX jobs_open (home=?)"},
 		"save_doubt":      {saveDoubtSQL, ""},
 		"drop_doubt":      {dropDoubtSQL, "SEARCH doubts USING PRIMARY KEY (id=?)"},
