@@ -67,7 +67,7 @@ type Config struct {
 	// download from the node: workmanager-linux-amd64, workmanager-linux-arm64.
 	Binaries string `flag:"binaries"`
 	// Workers is the number of cores that compute hash jobs in this process; -1 means all cores, or none if the node
-	// has a fleet.
+	// has a fleet. With -1 and a fleet on EC2, the node still computes tiny jobs on submission.
 	Workers int `flag:"workers" validate:"min=-1,max=4096"`
 	// Retention is how long a job is kept after its end.
 	Retention time.Duration `flag:"retention" validate:"min=1s"`

@@ -91,8 +91,8 @@ main() {
 	if [ -n "$smoke_worker" ]; then deliver worker_test; else deliver final; fi
 	number 9 'test job'
 	prove
-	if [ -n "$smoke_worker" ] && [ "$node_workers $min_workers" != '0 0' ]; then
-		found "restarting the nodes with --node-workers $node_workers and min-workers $min_workers"
+	if [ -n "$smoke_worker" ] && [ "${node_workers:-0} $min_workers" != '0 0' ]; then
+		found "restarting the nodes with ${node_workers:+--node-workers $node_workers and }min-workers $min_workers"
 		deliver final
 	fi
 	check_fleet

@@ -53,6 +53,10 @@ func (queue) Enqueue(_ context.Context, batch []jobs.Job, _ jobs.Ack) ([]jobs.Ou
 	return out, nil
 }
 
+func (q queue) EnqueueOne(ctx context.Context, j jobs.Job, ack jobs.Ack) ([]jobs.Outcome, error) {
+	return q.Enqueue(ctx, []jobs.Job{j}, ack)
+}
+
 func (q queue) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]jobs.Outcome, error) {
 	return q.Cancel(ctx, ids, false, ack)
 }

@@ -15,6 +15,8 @@ type Queue interface {
 	// Enqueue makes the jobs durable, in one commit as far as possible, and returns one outcome per job, in
 	// order. An error applies to the whole batch, and means that nothing was written.
 	Enqueue(ctx context.Context, batch []jobs.Job, ack jobs.Ack) ([]jobs.Outcome, error)
+	// EnqueueOne is Enqueue for a job that was not submitted in a batch. The node may compute it first.
+	EnqueueOne(ctx context.Context, j jobs.Job, ack jobs.Ack) ([]jobs.Outcome, error)
 	// Cancel cancels jobs. With purge it also erases each job's v1 (the first hash of its chain), checkpoint and value.
 	Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack jobs.Ack) ([]jobs.Outcome, error)
 	// Retry reopens failed jobs. A job that was already reopened is returned unchanged; any other

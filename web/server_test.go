@@ -194,6 +194,10 @@ func (f *fake) Enqueue(ctx context.Context, batch []jobs.Job, ack jobs.Ack) ([]j
 	return f.enqueue(ctx, batch, ack)
 }
 
+func (f *fake) EnqueueOne(ctx context.Context, j jobs.Job, ack jobs.Ack) ([]jobs.Outcome, error) {
+	return f.Enqueue(ctx, []jobs.Job{j}, ack)
+}
+
 // accept is what a queue answers that takes everything and keeps nothing.
 func accept(batch []jobs.Job) []jobs.Outcome {
 	out := make([]jobs.Outcome, len(batch))

@@ -193,7 +193,7 @@ func (s *submitServer) enqueueOne(w http.ResponseWriter, r *http.Request, sub *s
 			out, err = s.tasks.Submit(ctx, []jobs.Order{sub.Order}, sub.ack)
 		}
 	} else if j, err = s.newJob(ctx, sub, jobs.OwnerOf(ctx)); err == nil {
-		out, err = s.queue.Enqueue(ctx, []jobs.Job{j}, sub.ack)
+		out, err = s.queue.EnqueueOne(ctx, j, sub.ack)
 	}
 	if err != nil {
 		return jobs.Outcome{}, err

@@ -27,6 +27,7 @@
 //	cancel.go   checks whether the peer has completed a cancelled job; cancelorder.go orders the jobs of a cancel
 //	retry.go    queues failed jobs again
 //	cache.go    completes or resumes a new job from an earlier result
+//	tiny.go     computes a tiny job on submission, which saves the launch of an instance
 //
 // Workers and leases:
 //

@@ -36,7 +36,7 @@ func (m *meter) countEnqueued(out []jobs.Outcome) {
 		if o := &out[i]; o.Err == nil && !o.Existed {
 			fresh++
 			iterations += float64(o.Job.Remaining())
-			// The job was completed on submission, because its result was cached.
+			// The job was completed on submission, because it is tiny or its result was cached.
 			if o.Job.Ended() {
 				done++
 			}

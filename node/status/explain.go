@@ -84,6 +84,8 @@ func explainEnd(e *api.Explanation, v jobs.View) {
 			addReason(e, "A single iteration is computed during the upload: no worker is needed.")
 		case v.Attempts == 0:
 			addReason(e, "No worker was needed: the result was cached.")
+		case v.Attempts == 1 && took == 0:
+			addReason(e, "No worker was needed: the node computed this tiny job on submission.")
 		case v.Attempts > 1:
 			addReason(e, "%s made: a worker was lost or released the job, and the next worker resumed from the last checkpoint.", jobs.Plural(v.Attempts, "attempt"))
 		}

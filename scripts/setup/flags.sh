@@ -18,7 +18,7 @@ usage: scripts/setup.sh [flags]
                           address. A private address (behind a NAT) is refused. Saved only if given
   --keep-ssh              leave port 22 open to that address afterwards
   --node-type TYPE        default t4g.small; existing nodes keep their type (see the plan)
-  --node-workers N        cores per node for hash jobs; default 0: only workers compute
+  --node-workers N        cores per node for hash jobs; default: only tiny jobs; 0: none
   --types TYPE,...        instance types of workers, in order; default c8a.large,m8a.large,c7a.large,c8i.large,
                           c7i.large,c6i.large: the most throughput per dollar; on AWS's Free plan
                           c7i-flex.large,m7i-flex.large
@@ -143,7 +143,7 @@ settle_flags() {
 	[ "${allow# }" != none ] || allow=''
 	asked_types=$types
 	[ -n "$types" ] || types=$(saved types)
-	node_type=${node_type:-t4g.small} node_workers=${node_workers:-0} max_workers=${max_workers:-8} volume=${volume:-16}
+	node_type=${node_type:-t4g.small} max_workers=${max_workers:-8} volume=${volume:-16}
 	types=$(printf '%s' "${types:-$default_types}" | tr ',' ' ')
 	allow=${allow# }
 
@@ -167,10 +167,10 @@ settle_flags() {
 	if is_private "$operator" && { [ -n "$ssh_cidr" ] || [ -z "$dry_run" ]; }; then
 		usage_error "${operator%/32} is a private address: behind a NAT the nodes see a different one, so ssh would never connect. $public_address_hint"
 	fi
-	for n in "--node-workers=$node_workers" "--max-workers=$max_workers" "--volume-gib=$volume"; do
+	for n in "--node-workers=${node_workers:-0}" "--max-workers=$max_workers" "--volume-gib=$volume"; do
 		case ${n#*=} in '' | *[!0-9]*) usage_error "${n%%=*} must be a whole number: ${n#*=} given" ;; esac
 	done
-	[ "$node_workers" -le 4096 ] || usage_error "--node-workers must be from 0 to 4096: $node_workers given"
+	[ "${node_workers:-0}" -le 4096 ] || usage_error "--node-workers must be from 0 to 4096: $node_workers given"
 	[ "$max_workers" -le 200 ] || usage_error "--max-workers must be from 0 to 200: $max_workers given"
 	[ "$volume" -ge 8 ] || usage_error "--volume-gib must be at least 8, the size of the image: $volume given"
 	case $budget in *[!0-9.]* | *.*.* | .) usage_error "--budget-per-day must be dollars, such as 12.50: $budget given" ;; esac

@@ -341,7 +341,7 @@ is_budget_spent() {
 prove() {
 	iterations=1 # a node computes one iteration itself, also while the queue is paused
 	read_pauses
-	[ "$node_workers" = 0 ] || [ "$operator_pause" = queue ] || iterations=100000
+	[ "${node_workers:-0}" = 0 ] || [ "$operator_pause" = queue ] || iterations=100000
 	[ -z "$smoke_worker" ] || iterations=1000000
 	head -c 32 /dev/urandom >"$tmp/proof"
 	id=$(ask a enqueue - -n "$iterations" -o id <"$tmp/proof") || failed 'cannot submit a job to node a'

@@ -135,8 +135,8 @@ address_of() {
 # Only the addresses differ between the nodes, since both must launch the same workers.
 own_config() {
 	address=$(address_of "$1")
-	cores=$node_workers
-	[ "$phase" = final ] || cores=0
+	cores=$node_workers # if empty, the node computes only tiny jobs
+	[ "$phase" = final ] || cores=${node_workers:+0}
 	cat <<-CONFIG
 		WORKMANAGER_NAME=$1
 		WORKMANAGER_LISTEN=$address:$api
@@ -168,7 +168,7 @@ own_config() {
 	CONFIG
 }
 
-# config NODE PEER prints a node's node.env. During the worker test no node computes, so that
+# config NODE PEER prints a node's node.env. During the worker test no node has workers, so that
 # a worker gets the job, and min-workers is left out, so that the worker terminates.
 config() {
 	own_config "$1" "$2" | sed '/^[A-Z_]*=$/d'

@@ -33,7 +33,7 @@ func NodeCommand(ui *term.Terminal, hangup *term.Hangup) *cli.Command {
 			&cli.StringFlag{Name: "name", Usage: "`NAME` of the node; it cannot be changed later", Value: def.Name},
 			&cli.StringFlag{Name: "listen", Usage: "serve the API at `HOST:PORT`", Value: def.Listen},
 			&cli.StringFlag{Name: "data-dir", Usage: "store the database in `DIR`, which is created if needed", Value: def.DataDir},
-			&cli.IntFlag{Name: "workers", Usage: "compute hash jobs on `N` cores; 0 disables the built-in workers", Value: def.Workers, DefaultText: "one per CPU, 0 with a fleet"},
+			&cli.IntFlag{Name: "workers", Usage: "compute hash jobs on `N` cores; 0 disables the built-in workers", Value: def.Workers, DefaultText: "one per CPU; 0 with a fleet, except for tiny jobs on EC2"},
 			&cli.StringFlag{Name: "binaries", Usage: "`DIR` with workmanager-linux-arm64 and -amd64, for instances whose architecture differs from this machine's"},
 			&cli.DurationFlag{Name: "retention", Usage: "keep finished jobs and their values for `DURATION`", Value: def.Retention},
 			&cli.DurationFlag{Name: "min-retention", Usage: "if space is short, delete the oldest finished jobs and outputs early, but keep each for `DURATION`", DefaultText: "never early"},
