@@ -35,6 +35,7 @@ type world struct {
 	rng      *rand.Rand
 	cloud    *ec2test.EC2
 	wanted   int                   // workers that the work keeps busy
+	outside  int                   // long hash jobs that workers outside the fleet hold
 	programs []jobs.ProgramBacklog // their queued jobs run on the oldest worker that fits
 	// chances of a guest, a tick
 	mute, hang, die, deaf float64
@@ -80,7 +81,7 @@ type backlog struct {
 func (b *backlog) Demand(context.Context) (ec2.Demand, error) {
 	d := ec2.Demand{Open: &jobs.Sizes{}, Quarantined: b.w.quarantined}
 	chains := 16 * b.w.wanted
-	for range chains {
+	for range chains + b.w.outside {
 		d.Open.Add(1 << 40)
 	}
 	left := chains
@@ -194,6 +195,21 @@ func (w *world) steps(n int, s ...*ec2.Scheduler) {
 	}
 }
 
+// bill returns what the cloud charges, if each instance had run longer by extra. Spot costs half.
+func (w *world) bill(cfg ec2.Config, extra time.Duration) (dollars float64) {
+	for _, i := range w.cloud.All() {
+		end, price := i.EndedAt, cfg.Prices[i.Type]
+		if i.Alive() {
+			end = w.now
+		}
+		if i.Spot {
+			price /= 2
+		}
+		dollars += price * (max(end.Sub(i.LaunchedAt), time.Minute) + extra).Hours()
+	}
+	return dollars
+}
+
 // live is how many instances live.
 func (w *world) live(want int, when string) {
 	w.t.Helper()
@@ -227,7 +243,7 @@ func seeds(t *testing.T, most int) int {
 	if testing.Short() {
 		return most / 10
 	}
-	return most
+	return tier.Rounds(most, 3*most, 1000)
 }
 
 // chaos are the faults of the runs with two leaders.
