@@ -1,6 +1,7 @@
 package ec2
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -151,20 +152,43 @@ func (p *planner) launchCost() float64 {
 	return p.in.Price * max(p.cfg.minAge(), p.cfg.DrainTime(p.in.Boot)+p.in.Boot).Hours()
 }
 
-// pickFreeSlots returns the lowest n of the slots that are not occupied. A slot beyond the regular ones may be dearer,
-// so it only stands in for one that is missing from the list, and not for one that is occupied.
+// pickFreeSlots returns up to n of the slots that are not occupied. It fills the first Max slots in order, and picks
+// stand-ins from the first one on that is missing from the list.
 func (c Config) pickFreeSlots(slots []Slot, occupied map[int]bool, n int) []Slot {
+	n = min(n, c.Max)
 	var out []Slot
-	for i, s := range slots {
-		isSpare := i >= c.Max && s.Slot >= c.regularSlots()
-		if len(out) >= n || isSpare {
+	hasGap := false
+	for k := 0; k < c.Max && len(out) < n; k++ {
+		if len(slots) == 0 || slots[0].Slot != k {
+			hasGap = true
+			if occupied[k] {
+				continue
+			}
 			break
 		}
-		if !occupied[s.Slot] {
-			out = append(out, s)
+		if !occupied[k] {
+			out = append(out, slots[0])
 		}
+		slots = slots[1:]
 	}
-	return out
+
+	if !hasGap || len(out) == n {
+		return out
+	}
+	return append(out, c.pickStandIns(slots, occupied, n-len(out))...)
+}
+
+// pickStandIns returns up to n of the slots that are not occupied: Spot first, and then in the order of Types.
+func (c Config) pickStandIns(slots []Slot, occupied map[int]bool, n int) []Slot {
+	rank := func(s Slot) int {
+		if s.Spot {
+			return slices.Index(c.Types, s.Type)
+		}
+		return len(c.Types) + slices.Index(c.Types, s.Type)
+	}
+	free := slices.DeleteFunc(slices.Clone(slots), func(s Slot) bool { return occupied[s.Slot] })
+	slices.SortFunc(free, func(a, b Slot) int { return cmp.Or(rank(a)-rank(b), a.Slot-b.Slot) })
+	return free[:min(n, len(free))]
 }
 
 // makeRoom retires a machine of a full fleet, for jobs that none of its machines can run.

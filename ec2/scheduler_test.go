@@ -440,13 +440,13 @@ func TestScheduler_outcomes(t *testing.T) {
 		"well":             {func(ec2test.Call) *ec2test.Fault { return nil }, 3, 2, 2, "launch 2: "},
 		"lost reply":       {first(ec2test.Fault{LoseReply: true}, 2), 3, 2, 2, "no answer"},
 		"lost call":        {first(ec2test.Fault{Code: "InsufficientInstanceCapacity", Bind: true}, 1), 3, 2, 3, "in cooldown for 3m0s"},
-		"capacity":         {offer(ec2test.Fault{Code: "InsufficientInstanceCapacity", Status: 500, Bind: true}, "subnet-a"), 1, 2, 4, "in cooldown for 3m0s"},
+		"capacity":         {offer(ec2test.Fault{Code: "InsufficientInstanceCapacity", Status: 500, Bind: true}, "subnet-a"), 1, 2, 3, "in cooldown for 3m0s"},
 		"no capacity":      {first(ec2test.Fault{Code: "InsufficientInstanceCapacity", Status: 500, Bind: true}, 1000), 2, 0, 4, "c7i.large in zone-a is in cooldown until"},
 		"quota":            {first(ec2test.Fault{Code: "VcpuLimitExceeded"}, 1), 10, 1, 2, "EC2 allows no more than 1 for now"},
 		"throttled":        {first(ec2test.Fault{Code: "RequestLimitExceeded", Status: 503}, 1), 6, 2, 3, "RequestLimitExceeded: ; retried in"},
 		"not allowed":      {first(ec2test.Fault{Code: "UnauthorizedOperation", Status: 403, Text: "no rights"}, 4), 80, 0, 4, "launches pause until 12:15:10: UnauthorizedOperation: no rights"},
 		"allowed now":      {first(ec2test.Fault{Code: "UnauthorizedOperation", Status: 403, Text: "no rights"}, 4), 93, 2, 6, "launch 2: "},
-		"zone not allowed": {offer(*ec2test.Unauthorized(), "subnet-a"), 1, 2, 4, "other offers are tried"},
+		"zone not allowed": {offer(*ec2test.Unauthorized(), "subnet-a"), 1, 2, 3, "other offers are tried"},
 		"ends at once":     {first(ec2test.Fault{Fails: true, Text: "Server.InternalError: out of luck"}, 2), 4, 2, 4, "launch 2: "},
 	} {
 		t.Run(name, func(t *testing.T) {

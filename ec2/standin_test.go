@@ -1,0 +1,38 @@
+package ec2_test
+
+import (
+	"testing"
+
+	"workmanager/ec2"
+	"workmanager/ec2/ec2test"
+)
+
+func TestStandIn_isThePreferredTypeInAnotherZone(t *testing.T) {
+	for _, fault := range refusals {
+		for _, most := range []int{2, 10} {
+			w := refusing(t, fault, isInZoneA)
+			cfg := mixedConfig()
+			cfg.Max = most
+			w.wanted = 2
+			w.steps(6, w.scheduler("a", cfg, ec2.Deps{}))
+			w.live(2, "with one zone short")
+			if w.countLarge() > 0 {
+				t.Errorf("%+v, at most %d workers: the large type stands in", fault, most)
+			}
+		}
+	}
+}
+
+func TestStandIn_isSpotInAnotherZone(t *testing.T) {
+	w := refusing(t, refusals[0], isInZoneA)
+	cfg := ec2test.Config()
+	cfg.Max, cfg.Spot = 8, true
+	w.wanted = 8
+	w.step(w.scheduler("a", cfg, ec2.Deps{}))
+	w.live(8, "with one zone short")
+	for _, i := range w.cloud.All() {
+		if !i.Spot {
+			t.Errorf("%s is on demand", i.ID)
+		}
+	}
+}
