@@ -1,6 +1,7 @@
 package ec2
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -9,6 +10,9 @@ import (
 // billRetention is how long the ID of a billed instance is kept. It is longer than EC2 lists a terminated instance.
 const billRetention = 3 * time.Hour
 
+// checkpointInterval is how often a growing total is saved.
+const checkpointInterval = time.Minute
+
 // bill is a UTC day's cost of the ended instances. The bill is stored, since the daily budget must
 // hold although the scheduler drops an instance two hours after termination, and a node may restart.
 type bill struct {
@@ -16,14 +20,32 @@ type bill struct {
 	dollars  float64
 	unpriced bool                 // the price of some instance is unknown
 	billed   map[string]time.Time // time of billing, by instance ID
+
+	// carried is a total that may include instances which this process never saw. It comes from the peer, the saved
+	// state, or the reports of unlisted workers. Only costs after its time are added to it, so none counts twice.
+	carried subtotal
+	// unlistedPrice is the dollars an hour of the workers that report while EC2 cannot list their instances.
+	unlistedPrice float64
+
+	// checkpoint and the prices of the live instances, by ID, are kept for a restart.
+	checkpoint subtotal
+	prices     map[string]float64
 }
 
-// add bills an instance, unless it is already billed. isUnpriced means that its price is unknown.
+// subtotal is a UTC day's cost up to a time.
+type subtotal struct {
+	At      time.Time `json:"at"`
+	Dollars float64   `json:"dollars"`
+}
+
+// includes reports whether the machine is billed. While there are no lists, its record may outlast billRetention.
+func (b *bill) includes(m *machine) bool {
+	_, ok := b.billed[m.ID]
+	return ok || m.isBilled
+}
+
+// add bills an instance. isUnpriced means that its price is unknown.
 func (b *bill) add(now time.Time, id string, dollars float64, isUnpriced bool) {
-	b.startDay(now)
-	if _, isBilled := b.billed[id]; isBilled {
-		return
-	}
 	if b.billed == nil {
 		b.billed = map[string]time.Time{}
 	}
@@ -35,6 +57,7 @@ func (b *bill) add(now time.Time, id string, dollars float64, isUnpriced bool) {
 func (b *bill) startDay(now time.Time) {
 	if day := dayOf(now); day.After(b.day) {
 		b.day, b.dollars, b.unpriced = day, 0, false
+		b.carried, b.checkpoint = subtotal{At: day}, subtotal{At: day}
 	}
 	for id, at := range b.billed {
 		switch {
@@ -55,13 +78,19 @@ type savedBill struct {
 	Dollars   float64   `json:"dollars"`
 	Without   bool      `json:"without,omitempty"` // bill.unpriced
 	Instances []string  `json:"instances,omitempty"`
+
+	Checkpoint subtotal           `json:"checkpoint"`
+	Prices     map[string]float64 `json:"prices,omitempty"`
 }
 
 func (b *bill) save() *savedBill {
 	if b.day.IsZero() {
 		return nil
 	}
-	return &savedBill{Day: b.day, Dollars: b.dollars, Without: b.unpriced, Instances: slices.Sorted(maps.Keys(b.billed))}
+	return &savedBill{
+		Day: b.day, Dollars: b.dollars, Without: b.unpriced, Instances: slices.Sorted(maps.Keys(b.billed)),
+		Checkpoint: b.checkpoint, Prices: b.prices,
+	}
 }
 
 func (b *bill) restore(s *savedBill) {
@@ -69,20 +98,37 @@ func (b *bill) restore(s *savedBill) {
 		return
 	}
 	b.day, b.dollars, b.unpriced, b.billed = dayOf(s.Day), s.Dollars, s.Without, map[string]time.Time{}
+	b.carried, b.checkpoint = s.Checkpoint, s.Checkpoint
+	maps.Copy(b.prices, s.Prices)
 	for _, id := range s.Instances {
 		b.billed[id] = time.Time{}
 	}
 }
 
-// costToday returns an instance's cost for this UTC day, and whether its price is unknown.
-func (s *Scheduler) costToday(now time.Time, m *machine) (dollars float64, isUnpriced bool) {
-	end, midnight := now, dayOf(now)
+// billedUntil returns the time up to which the machine is taken to have run.
+func (m *machine) billedUntil(now time.Time) time.Time {
 	switch {
 	case m.isDead():
-		end = m.endedAt
+		return m.endedAt
 	case !now.Before(m.presumedAliveUntil):
-		end = m.seenAt
+		return m.seenAt
 	}
+	return now
+}
+
+// costSince returns the part of the machine's cost for this UTC day that arose after start.
+func (m *machine) costSince(now, start time.Time) float64 {
+	if m.LaunchedAt.IsZero() {
+		return 0
+	}
+	end := m.billedUntil(now)
+	ran := min(end.Sub(start), end.Sub(m.LaunchedAt), end.Sub(dayOf(now)))
+	return m.price * max(ran, 0).Hours()
+}
+
+// costToday returns an instance's cost for this UTC day, and whether its price is unknown.
+func (s *Scheduler) costToday(now time.Time, m *machine) (dollars float64, isUnpriced bool) {
+	end, midnight := m.billedUntil(now), dayOf(now)
 	if m.LaunchedAt.IsZero() || end.Before(midnight) {
 		return 0, false
 	}
@@ -95,10 +141,15 @@ func (s *Scheduler) costToday(now time.Time, m *machine) (dollars float64, isUnp
 	return m.price * ran.Hours(), m.price <= 0
 }
 
-// addToBill bills an instance that has ended.
+// addToBill bills an instance that has ended, unless it is already billed.
 func (s *Scheduler) addToBill(now time.Time, m *machine) {
-	dollars, isUnpriced := s.costToday(now, m)
-	s.bill.add(now, m.ID, dollars, isUnpriced)
+	s.bill.startDay(now)
+	if !s.bill.includes(m) {
+		dollars, isUnpriced := s.costToday(now, m)
+		s.bill.add(now, m.ID, dollars, isUnpriced)
+		s.bill.carried.Dollars += m.costSince(now, s.bill.carried.At)
+	}
+	m.isBilled = true
 }
 
 // spentToday returns this UTC day's cost of the instances with a known price, in dollars, and whether any instance had
@@ -106,11 +157,53 @@ func (s *Scheduler) addToBill(now time.Time, m *machine) {
 func (s *Scheduler) spentToday(now time.Time) (sum float64, isUnpriced bool) {
 	s.bill.startDay(now)
 	sum, isUnpriced = s.bill.dollars, s.bill.unpriced
-	for id, m := range s.machines {
-		if _, billed := s.bill.billed[id]; !billed {
+	unlistedFor := min(max(now.Sub(s.bill.carried.At), 0), peerReportTTL)
+	carried := s.bill.carried.Dollars + s.bill.unlistedPrice*unlistedFor.Hours()
+	for _, m := range s.machines {
+		if !s.bill.includes(m) {
 			dollars, unknown := s.costToday(now, m)
 			sum, isUnpriced = sum+dollars, isUnpriced || unknown
+			carried += m.costSince(now, s.bill.carried.At)
 		}
 	}
-	return sum, isUnpriced
+	return max(sum, carried), isUnpriced
+}
+
+// updateBill bills the unlisted workers unless the list is complete, and renews the checkpoint.
+func (s *Scheduler) updateBill(now time.Time, isComplete bool) {
+	b := &s.bill
+	spent, _ := s.spentToday(now)
+	if spent != b.checkpoint.Dollars && now.Sub(b.checkpoint.At).Abs() >= s.cfg.Scaled(checkpointInterval) {
+		b.checkpoint = subtotal{now, spent}
+	}
+
+	var unlistedPrice float64
+	if isComplete {
+		clear(b.prices)
+	} else {
+		for _, w := range s.unlistedWorkers(now) {
+			unlistedPrice += cmp.Or(b.prices[w.Instance], s.nextPrice(nil))
+		}
+	}
+	if unlistedPrice > 0 || b.unlistedPrice > 0 {
+		b.carried, b.unlistedPrice = subtotal{now, spent}, unlistedPrice
+	}
+
+	for id, m := range s.machines {
+		if !m.isDead() && m.price > 0 {
+			b.prices[id] = m.price
+		}
+	}
+}
+
+// mergeSpent adopts the peer's total, if that is for the same day and larger.
+func (s *Scheduler) mergeSpent(now time.Time, peer subtotal) {
+	if spent, _ := s.spentToday(now); peer.Dollars > spent && dayOf(peer.At).Equal(s.bill.day) {
+		s.bill.carried = subtotal{now, peer.Dollars}
+	}
+}
+
+func (s *Scheduler) isBudgetSpent(now time.Time) bool {
+	spent, _ := s.spentToday(now)
+	return s.cfg.BudgetPerDay != 0 && spent >= s.cfg.BudgetPerDay
 }

@@ -52,6 +52,8 @@ type sharedState struct {
 	Refusal    string `json:"refusal,omitempty"` // the leader's Stall.Refusal
 	NextLaunch int    `json:"next,omitempty"`    // seconds until the leader's hourly limit allows a launch
 
+	Spent *subtotal `json:"spent,omitempty"` // today's total; releases before 0.12.0 ignore it
+
 	Decision *sharedDecision `json:"decision,omitempty"` // only from a leader, and not from an older release
 
 	Handlers bool           `json:"h,omitempty"` // the node launches for handler programs
@@ -128,6 +130,9 @@ func (s *Scheduler) Share(now time.Time, current ...Worker) []byte {
 	out := sharedState{Pauses: s.paused.toggles, Handlers: s.cfg.Runs.Handlers(), Versions: maps.Clone(s.versions), Readiness: s.readiness()}
 	out.Marks = s.ledger.marks()
 	s.shareRollouts(now, &out)
+	if spent, _ := s.spentToday(now); spent > 0 {
+		out.Spent = &subtotal{s.bill.day, spent}
+	}
 
 	// unlisted has the workers on machines that this node does not see, but the peer may.
 	var unlisted []string
@@ -202,6 +207,9 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 
 	s.peer.receivedAt = now
 	s.peer.leads, s.peer.decision = in.Leads, in.Decision
+	if in.Spent != nil {
+		s.mergeSpent(now, *in.Spent)
+	}
 	for k, m := range in.Marks {
 		s.ledger.advance(k, m)
 	}
