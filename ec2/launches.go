@@ -20,7 +20,9 @@ func (p *planner) planLaunches() {
 	}
 	p.launchesNeeded = common + missing
 	if p.launchesNeeded == 0 {
-		if p.out.Want > have {
+		if p.out.Want > have && p.in.Outside > 0 {
+			p.addReason("nothing is launched for jobs that workers outside the fleet hold")
+		} else if p.out.Want > have {
 			p.addReason("nothing is launched for jobs that are only expected")
 		}
 		return
@@ -54,7 +56,7 @@ func (p *planner) countLaunchesForWork(taken float64) int {
 
 	needed := ceil((p.out.Work - p.out.Capacity) / (p.lanes * max(p.cfg.minAge(), t-p.in.Boot).Seconds()))
 	// A machine that the open jobs leave empty would end at its idle timeout, and be launched again.
-	fillable := ceil(float64(p.in.Jobs)/p.lanes + max(0, p.programs.common.parallelism.max+taken-epsilon))
+	fillable := ceil(float64(p.in.Jobs-p.in.Outside)/p.lanes + max(0, p.programs.common.parallelism.max+taken-epsilon))
 	return min(needed, fillable-len(p.active))
 }
 
@@ -198,10 +200,17 @@ func (p *planner) makeRoom(limits launchLimits) {
 		return
 	}
 	for i, m := range slices.Backward(p.active) {
+		isBusy := m.worker().Leases > 0 || p.isRunningProgram(m)
+		if isBusy && !p.isRoomUseful {
+			continue
+		}
 		if m.Worker != nil && !p.hasLongProgram(m) && !p.programs.isAssigned[m] {
 			p.retire(m, "queued jobs need another type, and --max-workers is %d", p.cfg.Max)
 			p.active = slices.Delete(p.active, i, i+1)
 			return
 		}
+	}
+	if !p.isRoomUseful {
+		p.addReason("no busy worker is drained for a type that every zone has recently refused")
 	}
 }
