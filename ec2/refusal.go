@@ -86,7 +86,7 @@ func NewRefusal(code, text string) *Refusal {
 func KindOf(code string) Kind {
 	switch code {
 	case "InsufficientInstanceCapacity", "UnfulfillableCapacity", "InsufficientFreeAddressesInSubnet", "InsufficientHostCapacity",
-		"InsufficientReservedInstanceCapacity", "InsufficientCapacityOnHost", "SpotMaxPriceTooLow", "Unsupported":
+		"InsufficientReservedInstanceCapacity", "InsufficientCapacityOnHost", "InsufficientVolumeCapacity", "SpotMaxPriceTooLow", "Unsupported":
 		return Capacity
 	case "VcpuLimitExceeded", "MaxSpotInstanceCountExceeded", "InstanceLimitExceeded":
 		return Quota
