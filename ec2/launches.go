@@ -29,7 +29,6 @@ func (p *planner) planLaunches() {
 	}
 
 	free := slices.Concat(restricted, p.cfg.pickFreeSlots(p.in.Slots, p.occupied, common))
-	p.out.restricted = restricted
 	limits := p.launchLimits()
 	limits.add(HeldSlots, len(free), "no slot is usable: all are taken or in cooldown")
 	n := p.applyLimits(p.launchesNeeded, limits)

@@ -36,3 +36,15 @@ func TestStandIn_isSpotInAnotherZone(t *testing.T) {
 		}
 	}
 }
+
+func TestStandIn_forALargeJobIsFoundInOneDecision(t *testing.T) {
+	w := refusing(t, refusals[0], func(c ec2test.Call) bool { return c.Spot })
+	cfg := mixedConfig()
+	cfg.Spot = true
+	w.programs = largeJob()
+	w.step(w.scheduler("a", cfg, ec2.Deps{}))
+	w.live(1, "without Spot capacity")
+	if w.countLarge() != 1 {
+		t.Error("the large job has no worker")
+	}
+}
