@@ -20,6 +20,8 @@ const (
 	noQuota   = 1000
 	// settleTime exceeds the longest cooldown, and the time to try every offer after it.
 	settleTime = time.Hour
+	// billSlack is how far a node may misjudge the lifetime of an instance.
+	billSlack = 2 * time.Minute
 )
 
 // refusals are the ways in which EC2 withholds an offer.
@@ -38,10 +40,14 @@ func TestScheduler_seeded(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			d := newBadDay(t, uint64(seed))
 			d.checkCalmStart()
-			events := []func(){d.shortage, d.shortage, d.lowerQuota, d.spotNotice, d.losePeer, d.partition, d.lowerMax}
+			events := []func(){
+				d.shortage, d.shortage, d.lowerQuota, d.spotNotice, d.losePeer, d.partition, d.lowerMax,
+				d.outage, d.outage, d.absence, d.outsideWork, d.refusedLargeJob,
+			}
 			for range 4 {
 				events[d.rng.IntN(len(events))]()
 				d.settle()
+				d.checkBill()
 			}
 
 			d.wanted, d.programs, d.cfg.Min = 0, nil, 0
@@ -62,11 +68,15 @@ type badDay struct {
 	vcpus   int       // the quota of each market
 	isCalm  bool      // EC2 has refused nothing yet
 	splitAt time.Time // when a node last lacked the other's launches
-	overAt  time.Time // when a leader found the budget spent
+	overAt  time.Time // when the cloud's bill reached the budget
+
+	failure    *ec2test.Fault          // the answer to every call during an outage
+	troubledAt map[ec2.Offer]time.Time // when an offer last failed or was interrupted
+	hadQuota   bool
 }
 
 func newBadDay(t *testing.T, seed uint64) *badDay {
-	d := &badDay{cfg: ec2test.Config(), vcpus: noQuota, isCalm: true}
+	d := &badDay{cfg: ec2test.Config(), vcpus: noQuota, isCalm: true, troubledAt: map[ec2.Offer]time.Time{}}
 	d.world = newWorld(t, seed, ec2test.Options{
 		Boot: 20 * time.Second, Lag: 30 * time.Second, DeadInstance: seed%2 == 0, Fault: d.fault, OnLaunch: d.checkLaunch,
 		Zones: map[string]string{"a": "a", "b": "b", "c": "c"},
@@ -83,6 +93,7 @@ func newBadDay(t *testing.T, seed uint64) *badDay {
 	c.Runs = jobs.RunsBoth
 	c.Spot = d.rng.IntN(2) == 0
 	c.Max = 1 + d.rng.IntN(5)
+	c.LaunchesPerHour *= d.rng.IntN(2) // 0 is the default limit
 	c.Min = d.rng.IntN(2) * d.rng.IntN(c.Max+1)
 	if d.rng.IntN(4) == 0 {
 		c.BudgetPerDay = 0.1 + 0.1*float64(c.Max)*d.rng.Float64()
@@ -110,23 +121,27 @@ func (d *badDay) handlerJobs(name string) jobs.ProgramBacklog {
 
 // restart starts both nodes with the current settings.
 func (d *badDay) restart() {
-	for i, name := range []string{"a", "b"} {
-		deps := member(name, &d.members[i])
-		deps.SpotPrices = func(context.Context) (map[ec2.Offer]float64, error) {
-			prices := map[ec2.Offer]float64{}
-			for _, o := range d.offers() {
-				prices[o] = d.cfg.Prices[o.Type] / 2
-			}
-			return prices, nil
-		}
-		s := d.scheduler(name, d.cfg, deps)
-		if d.nodes[i] != nil {
-			jobstest.Check(d.t, s.Restore(d.nodes[i].Save()))
-			d.splitAt, d.overAt = d.now, time.Time{}
-		}
-		d.nodes[i] = s
-	}
+	d.restartNode(0)
+	d.restartNode(1)
 	d.connect()
+}
+
+func (d *badDay) restartNode(i int) {
+	name := []string{"a", "b"}[i]
+	deps := member(name, &d.members[i])
+	deps.SpotPrices = func(context.Context) (map[ec2.Offer]float64, error) {
+		prices := map[ec2.Offer]float64{}
+		for _, o := range d.offers() {
+			prices[o] = d.cfg.Prices[o.Type] / 2
+		}
+		return prices, nil
+	}
+	s := d.scheduler(name, d.cfg, deps)
+	if d.nodes[i] != nil {
+		jobstest.Check(d.t, s.Restore(d.nodes[i].Save()))
+		d.splitAt, d.overAt = d.now, time.Time{}
+	}
+	d.nodes[i] = s
 }
 
 func (d *badDay) connect() { d.members = [2][]string{{"a", "b"}, {"a", "b"}} }
@@ -144,9 +159,17 @@ func (d *badDay) offers() (all []ec2.Offer) {
 
 func (d *badDay) fault(c ec2test.Call) *ec2test.Fault {
 	if c.Action != "RunInstances" {
-		return nil
+		return d.failure
 	}
-	if f := d.refused[ec2.Offer{Type: c.Type, Subnet: c.Subnet, Zone: c.Subnet, Spot: c.Spot}]; f != nil {
+	if d.failure != nil {
+		for _, o := range d.offers() {
+			d.troubledAt[o] = d.now
+		}
+		return d.failure
+	}
+	offer := ec2.Offer{Type: c.Type, Subnet: c.Subnet, Zone: c.Subnet, Spot: c.Spot}
+	if f := d.refused[offer]; f != nil {
+		d.troubledAt[offer] = d.now
 		return f
 	}
 	if d.rng.IntN(4) == 0 {
@@ -164,6 +187,9 @@ func (d *badDay) checkLaunch(i ec2test.Instance, alive []ec2test.Instance) {
 		d.t.Errorf("%v: a launch makes %d instances, want at most %d", d.now, len(alive), limit)
 	}
 	slot, _ := strconv.Atoi(i.Tags["workmanager:slot"])
+	if slot >= d.cfg.Max && !d.hadQuota {
+		d.checkStandIn(offerOf(i))
+	}
 	if d.isCalm && d.needs.Cores == 0 && slot >= d.cfg.Max {
 		d.t.Errorf("slot %d is used without a refusal", slot)
 	}
@@ -179,13 +205,15 @@ func (d *badDay) tick() {
 		for _, instance := range d.cloud.Alive() {
 			s.ReportHandlers(instance.ID, nil)
 		}
-		jobstest.Check(d.t, s.Step(d.t.Context(), d.now))
+		if err := s.Step(d.t.Context(), d.now); d.failure == nil {
+			jobstest.Check(d.t, err)
+		}
 		if len(d.members[i]) == 1 {
 			d.splitAt = d.now
 		}
-		if f := s.Fleet(d.now); f.Leader && d.cfg.BudgetPerDay > 0 && f.Spent >= d.cfg.BudgetPerDay && d.overAt.IsZero() {
-			d.overAt = d.now
-		}
+	}
+	if d.cfg.BudgetPerDay > 0 && d.overAt.IsZero() && d.bill(d.cfg, -billSlack/4) >= d.cfg.BudgetPerDay {
+		d.overAt = d.now
 	}
 	if len(d.members[0]) == 2 && d.now.Second() == 0 { // not at every tick, since compressing is slow
 		d.exchange()
@@ -225,8 +253,7 @@ func (d *badDay) fail(format string, args ...any) {
 
 // isOutOfMoney reports whether the budget may prevent a launch of the dearest type.
 func (d *badDay) isOutOfMoney() bool {
-	spent := max(d.nodes[0].Fleet(d.now).Spent, d.nodes[1].Fleet(d.now).Spent)
-	return d.cfg.BudgetPerDay > 0 && spent > d.cfg.BudgetPerDay-0.05
+	return d.cfg.BudgetPerDay > 0 && d.bill(d.cfg, billSlack) > d.cfg.BudgetPerDay-0.05
 }
 
 func (d *badDay) fits(name string) bool { return d.cfg.Shapes[name].Cores >= d.needs.Cores }
@@ -253,13 +280,13 @@ func (d *badDay) settle() {
 	d.pass(2 * time.Minute)
 	d.await(settleTime, "the fleet has what EC2 can supply", func() bool {
 		isFull := d.hasWorker() && len(d.cloud.Alive()) >= min(d.wantedWorkers(), d.cfg.Max)
-		return isFull || !d.canSupply() || d.isOutOfMoney()
+		return isFull || !d.canSupply() || d.isAtLimit()
 	})
 	d.await(7*time.Minute, "the excess is drained", func() bool { return len(d.cloud.Alive()) <= d.cfg.Max })
 	d.await(6*time.Minute, "both nodes give EC2's reason", func() bool {
 		hasReason := d.nodes[0].Stall(d.now).Refusal != "" && d.nodes[1].Stall(d.now).Refusal != ""
 		hasOtherWarning := strings.Contains(d.nodes[1].Fleet(d.now).Paused, "never registered") // after endInstances
-		return hasReason || hasOtherWarning || d.hasWorker() || d.isOutOfMoney()
+		return hasReason || hasOtherWarning || d.hasWorker() || d.isAtLimit()
 	})
 }
 
@@ -280,6 +307,7 @@ func (d *badDay) checkCalmStart() {
 
 func (d *badDay) endInstances() {
 	for _, i := range d.cloud.Alive() {
+		d.troubledAt[offerOf(i)] = d.now
 		d.cloud.Reclaim(i.ID)
 	}
 }
@@ -306,6 +334,7 @@ func (d *badDay) shortage() {
 func (d *badDay) lowerQuota() {
 	d.vcpus = []int{0, 5, 12, noQuota}[d.rng.IntN(4)]
 	d.t.Logf("%v: a quota of %d", d.now, d.vcpus)
+	d.hadQuota = true
 	d.cloud.SetVCPUQuotas(d.vcpus, d.vcpus)
 	d.endInstances()
 }
@@ -318,6 +347,7 @@ func (d *badDay) spotNotice() {
 		return
 	}
 	id := alive[0].ID
+	d.troubledAt[offerOf(alive[0])] = d.now
 	d.t.Logf("%v: a notice for %s", d.now, id)
 	d.tick()
 	d.guests[id].hasNotice = true
@@ -326,7 +356,7 @@ func (d *badDay) spotNotice() {
 
 	launches := len(d.cloud.All())
 	d.pass(time.Minute)
-	hasRoom := len(alive) == d.wantedWorkers() && len(alive) < d.cfg.Max && !d.isOutOfMoney()
+	hasRoom := len(alive) == d.wantedWorkers() && len(alive) < d.cfg.Max && !d.isAtLimit()
 	if hasRoom && d.refused == nil && d.vcpus == noQuota && len(d.cloud.All()) == launches {
 		d.fail("no replacement within a minute of a notice")
 	}
@@ -358,4 +388,115 @@ func (d *badDay) lowerMax() {
 	d.cfg.Min = min(d.cfg.Min, d.cfg.Max)
 	d.t.Logf("%v: a maximum of %d", d.now, d.cfg.Max)
 	d.restart()
+}
+
+// outage fails every call for a while, and measures the time from EC2's recovery to a worker.
+func (d *badDay) outage() {
+	d.failure = []*ec2test.Fault{
+		{Code: "Unavailable", Status: 503}, {Code: "RequestLimitExceeded", Status: 503}, ec2test.Unauthorized(),
+	}[d.rng.IntN(3)]
+	d.t.Logf("%v: %s for every call", d.now, d.failure.Code)
+	d.pass(time.Minute)
+	if d.rng.IntN(2) == 0 {
+		d.endInstances()
+	}
+	d.pass(time.Duration(5+d.rng.IntN(30)) * time.Minute)
+	d.failure = nil
+
+	if d.refused == nil && !d.hadQuota {
+		d.await(6*time.Minute, "a worker after the outage", func() bool { return d.hasWorker() || d.isAtLimit() })
+	}
+}
+
+// absence ends the instances while the leader is down. It may return with an empty disk.
+func (d *badDay) absence() {
+	d.t.Logf("%v: the leader is absent", d.now)
+	d.members = [2][]string{nil, {"b"}}
+	d.pass(2 * time.Minute)
+	d.endInstances()
+	d.pass(30 * time.Minute)
+	if d.rng.IntN(2) == 0 {
+		d.nodes[0] = nil
+	}
+	d.restartNode(0)
+	d.connect()
+	d.exchange()
+}
+
+// outsideWork moves all hash jobs to workers outside the fleet.
+func (d *badDay) outsideWork() {
+	if d.wanted == 0 || d.cfg.Min > 0 {
+		return
+	}
+	d.t.Logf("%v: other workers hold the jobs", d.now)
+	wanted := d.wanted
+	d.wanted, d.outside = 0, 16*wanted
+	d.pass(2 * time.Minute) // the peer's reports of leases expire
+	before := len(d.cloud.All())
+	d.pass(10 * time.Minute)
+	if n := len(d.cloud.All()) - before; n > 0 {
+		d.fail("%d launches in vain", n)
+	}
+	d.wanted, d.outside = wanted, 0
+}
+
+// refusedLargeJob gives a busy fleet a job for a type that no zone has.
+func (d *badDay) refusedLargeJob() {
+	if d.wanted < d.cfg.Max || d.refused != nil || d.hadQuota || !slices.Contains(d.cfg.Types, largeType) {
+		return
+	}
+	d.t.Logf("%v: a job for a refused type", d.now)
+	d.refused = map[ec2.Offer]*ec2test.Fault{}
+	for _, o := range d.offers() {
+		if o.Type == largeType {
+			d.refused[o] = &refusals[0]
+		}
+	}
+
+	countEnded := func() int { return len(d.cloud.All()) - len(d.cloud.Alive()) }
+	before := countEnded()
+	d.programs = largeJob()
+	d.pass(25 * time.Minute)
+	if n := countEnded() - before; n > 1 && !d.isOutOfMoney() {
+		d.fail("%d busy workers were drained, want at most 1", n)
+	}
+	d.programs = nil
+}
+
+func offerOf(i ec2test.Instance) ec2.Offer {
+	return ec2.Offer{Type: i.Type, Subnet: i.Subnet, Zone: i.Zone, Spot: i.Spot}
+}
+
+// checkStandIn requires that every offer that is preferred to got has failed recently.
+func (d *badDay) checkStandIn(got ec2.Offer) {
+	for _, o := range d.offers() {
+		isPreferred := o.Spot
+		if o.Spot == got.Spot {
+			isPreferred = slices.Index(d.cfg.Types, o.Type) < slices.Index(d.cfg.Types, got.Type)
+		}
+		if isPreferred && d.fits(o.Type) && d.now.Sub(d.troubledAt[o]) > settleTime {
+			d.t.Errorf("%v: %s stands in, although %s was not tried", d.now, got, o)
+		}
+	}
+}
+
+// checkBill compares each node's spending with the cloud's bill.
+func (d *badDay) checkBill() {
+	least, most := d.bill(d.cfg, -billSlack), d.bill(d.cfg, billSlack)
+	for i, s := range d.nodes {
+		if got := s.Fleet(d.now).Spent; got < least || got > most {
+			d.fail("node %d counts $%.3f, want $%.3f to $%.3f", i, got, least, most)
+		}
+	}
+}
+
+// isAtLimit reports whether the cloud's records justify that the budget or the hourly limit prevents a launch.
+func (d *badDay) isAtLimit() bool {
+	launches := 0
+	for _, i := range d.cloud.All() {
+		if d.now.Sub(i.LaunchedAt) < time.Hour+2*time.Minute && i.Reason != refusals[1].Text {
+			launches++
+		}
+	}
+	return launches >= d.cfg.HourLimit() || d.isOutOfMoney()
 }
