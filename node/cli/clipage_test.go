@@ -139,5 +139,6 @@ var (
 
 func flagRow(f cli.Flag) string {
 	names, usage, _ := strings.Cut(flagExtras.ReplaceAllString(f.String(), ""), "\t")
+	usage = strings.Replace(usage, "partition (see fleet.md)", "partition (see [fleet.md](fleet.md#limits-on-cost))", 1)
 	return fmt.Sprintf("| `%s` | %s |\n", names, markdownText(usage))
 }

@@ -17,7 +17,7 @@ func fleetFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.GenericFlag{Name: "fleet", Usage: "start workers on demand; `TYPE` is process (on this machine), ec2 or none", Value: &term.Choice{Value: node.FleetNone, Of: []string{node.FleetNone, node.FleetProcess, node.FleetEC2}}, Category: groupFleet},
 		&cli.GenericFlag{Name: "fleet-runs", Usage: "`WHAT` the workers run besides hash jobs: programs (in a sandbox), handlers (without one) or both", Value: new(jobs.FleetRuns), Category: groupFleet},
-		&cli.IntFlag{Name: "max-workers", Usage: "run at most `N` workers; 0 disables launches", DefaultText: "10; one per CPU with --fleet process", Category: groupFleet},
+		&cli.IntFlag{Name: "max-workers", Usage: "run at most `N` workers, or twice as many in a partition (see fleet.md); 0 disables launches", DefaultText: "10; one per CPU with --fleet process", Category: groupFleet},
 		&cli.IntFlag{Name: "min-workers", Usage: "keep `N` workers running when the queue is empty", Category: groupFleet},
 		&cli.Float64Flag{Name: "drain-seconds", Usage: "run enough workers to finish the backlog in `SECONDS`; a higher value is cheaper and slower", DefaultText: "300; 10 with --fleet process", Category: groupFleet},
 		&cli.IntFlag{Name: "max-launches-per-hour", Usage: "start at most `N` workers per hour; 0 disables launches", DefaultText: "three times --max-workers; 3600 with --fleet process", Category: groupFleet},
