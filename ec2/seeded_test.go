@@ -431,7 +431,8 @@ func (d *badDay) outsideWork() {
 	d.t.Logf("%v: other workers hold the jobs", d.now)
 	wanted := d.wanted
 	d.wanted, d.outside = 0, 16*wanted
-	d.pass(2 * time.Minute) // the peer's reports of leases expire
+	d.tick()
+	d.exchange()
 	before := len(d.cloud.All())
 	d.pass(10 * time.Minute)
 	if n := len(d.cloud.All()) - before; n > 0 {
