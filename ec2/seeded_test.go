@@ -13,6 +13,7 @@ import (
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
 
 const (
@@ -36,7 +37,7 @@ var refusals = []ec2test.Fault{
 // Guarantee: ec2.
 func TestScheduler_seeded(t *testing.T) {
 	jobstest.SkipIfRace(t)
-	for seed := range seeds(t, 30) {
+	for seed := range seeds(t, tier.Rounds(30, 100, 1000)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			d := newBadDay(t, uint64(seed))
 			d.checkCalmStart()
