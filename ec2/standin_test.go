@@ -48,3 +48,19 @@ func TestStandIn_forALargeJobIsFoundInOneDecision(t *testing.T) {
 		t.Error("the large job has no worker")
 	}
 }
+
+// A lower maximum gives slot 1 the on-demand offer.
+func TestStandIn_interruptionBlocksOnlyTheInstancesOwnOffer(t *testing.T) {
+	w := newWorld(t, 1, ec2test.Options{})
+	cfg := ec2test.Config()
+	cfg.Max, cfg.Spot = 2, true
+	w.wanted = 2
+	w.steps(6, w.scheduler("a", cfg, ec2.Deps{}))
+
+	cfg.Max = 1
+	s := w.scheduler("a", cfg, ec2.Deps{})
+	w.step(s)
+	w.cloud.Reclaim(w.cloud.Alive()[1].ID)
+	w.step(s)
+	said(t, s, "c7a.large in zone-b (Spot) is in cooldown")
+}
