@@ -60,3 +60,28 @@ func TestOutage_throttlingDoesNotRestartTheSearch(t *testing.T) {
 	w.steps(5*6, w.scheduler("a", cfg, ec2.Deps{}))
 	w.live(1, "after five minutes for 120 offers")
 }
+
+func TestOutage_longThrottlingKeepsNoOldRefusal(t *testing.T) {
+	isThrottled := true
+	calls := 0
+	w := launchFaults(t, func(_ *world, c ec2test.Call) *ec2test.Fault {
+		calls++
+		switch {
+		case !isThrottled:
+			return nil
+		case calls <= 2 && c.Type != largeType:
+			return &refusals[0]
+		}
+		return &ec2test.Fault{Code: "RequestLimitExceeded", Status: 503}
+	})
+	w.wanted = 1
+	s := w.scheduler("a", mixedConfig(), ec2.Deps{})
+	w.steps(10*6, s)
+
+	isThrottled = false
+	w.steps(6*6, s)
+	w.live(1, "after the throttling")
+	if w.countLarge() > 0 {
+		t.Error("got the large type, want the preferred one")
+	}
+}
