@@ -20,7 +20,7 @@ func (p *planner) planLaunches() {
 	}
 	p.launchesNeeded = common + missing
 	if p.launchesNeeded == 0 {
-		if p.out.Want > have && p.in.Outside > 0 {
+		if have == 0 && p.in.Outside > 0 {
 			p.addReason("nothing is launched for jobs that workers outside the fleet hold")
 		} else if p.out.Want > have {
 			p.addReason("nothing is launched for jobs that are only expected")

@@ -36,6 +36,7 @@ type world struct {
 	cloud    *ec2test.EC2
 	wanted   int                   // workers that the work keeps busy
 	outside  int                   // long hash jobs that workers outside the fleet hold
+	short    int                   // queued jobs of a second each
 	programs []jobs.ProgramBacklog // their queued jobs run on the oldest worker that fits
 	// chances of a guest, a tick
 	mute, hang, die, deaf float64
@@ -92,7 +93,11 @@ func (b *backlog) Demand(context.Context) (ec2.Demand, error) {
 			d.Workers = append(d.Workers, w)
 		}
 	}
-	d.Queued = int64(left)
+	for range b.w.short {
+		d.Open.Add(1e6)
+	}
+	d.Queued = int64(left + b.w.short)
+	d.Others = []ec2.Worker{{Leases: b.w.outside, Remaining: float64(b.w.outside) * (1 << 40)}}
 	if b.w.programs != nil {
 		b.w.addPrograms(&d)
 	}

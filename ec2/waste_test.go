@@ -45,3 +45,10 @@ func TestWaste_refusedTypeDrainsOneWorkerInHalfAnHour(t *testing.T) {
 		}
 	}
 }
+
+func TestWaste_jobsOutsideTheFleetAddNoLaunch(t *testing.T) {
+	w, s := oneNode(t)
+	w.outside, w.short = 64, 64
+	w.step(s)
+	w.live(1, "for 64 seconds of queued work")
+}

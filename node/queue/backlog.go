@@ -55,6 +55,7 @@ func (q *Queue) Demand(context.Context) (ec2.Demand, error) {
 	at := map[string]int{} // index in d.Workers, by instance
 	for key, s := range q.workers {
 		if !isFleetWorker(&s.worker) {
+			d.Others = append(d.Others, ec2.Worker{Leases: q.table.LeasesOf(key), Remaining: q.table.LeftOf(key).Float()})
 			continue
 		}
 		w := ec2.Worker{
