@@ -4326,6 +4326,11 @@ components:
         retention_seconds: {type: number, minimum: 0}
         min_retention_seconds: {type: number, minimum: 0, description: How long ended jobs are kept when space is short; absent without `--min-retention`.}
         history_since: {type: string, format: date-time, description: How far back the ended jobs reach; absent if there are none.}
+        no_hash_worker_since: {type: string, format: date-time, description: When this node first saw open hash jobs without a worker; absent if there is a worker or no such job. A launch does not reset it.}
+        problems:
+          type: array
+          description: What the dashboard shows below the forecast. It omits a missing worker, a paused fleet and a peer that is down, among others, so monitor with `workmanager status --check`.
+          items: {$ref: '#/components/schemas/StatusProblem'}
         space_warning: {$ref: '#/components/schemas/SpaceWarning'}
         reusable_bytes: {type: integer, format: int64, minimum: 0, description: 'The part of `store_bytes` that is free for new jobs, but not for blobs or backups.'}
         store_bytes: {type: integer, format: int64, minimum: 0}
@@ -4917,6 +4922,15 @@ components:
       properties:
         problem: {type: string}
         advice: {type: string, description: How to make room.}
+    StatusProblem:
+      type: object
+      description: A condition that needs an operator's attention.
+      required: [code, severity, text]
+      properties:
+        code: {type: string, description: 'Such as `read_only` or `rows_damaged`. Later releases may add codes.'}
+        severity: {type: string, description: '`notice`, `warning` or `critical`.'}
+        text: {type: string}
+        advice: {type: string}
     Stranded:
       type: object
       description: The due jobs that have no worker, and for which one cause keeps the fleet from launching any.

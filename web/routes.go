@@ -55,7 +55,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	handlers := &handlerServer{transport: t, registry: cfg.Registry, keeper: cfg.Keeper, report: cfg.ReportHandlers, nodes: hash.nodes}
 	status := &statusServer{
 		gate: g, reporter: cfg.Status, insight: cfg.Insight, countOpenJobs: cfg.OpenOf, checkAlive: cfg.Alive,
-		exporter: s.metrics, errorCounts: &s.errorCounts, maxInput: cfg.Limits.InputBytes,
+		exporter: s.metrics, errorCounts: &s.errorCounts, maxInput: cfg.Limits.InputBytes, listProblems: cfg.Problems,
 	}
 	fleet := &fleetServer{audit: audit, fleet: cfg.Fleet, quarantine: cfg.Quarantine, snapshot: status.snapshot}
 	login := &loginServer{gate: g, transport: t, keeper: cfg.Keeper, instances: cfg.Instances}

@@ -34,6 +34,8 @@ type Config struct {
 	Insight    Insight
 	Quarantine Quarantiner
 	Scheduler  Scheduler
+	// Problems computes api.Status.Problems from the part of a status that the caller may see. It may be nil.
+	Problems func(*api.Status) []api.StatusProblem
 	// HasClient reports whether a client has a valid token.
 	HasClient func(name string) bool
 	// Fleet is nil if this node has no fleet.

@@ -17,6 +17,7 @@ type statusServer struct {
 	reporter      StatusReporter
 	insight       Insight
 	countOpenJobs func(owner string) int64
+	listProblems  func(*api.Status) []api.StatusProblem
 	checkAlive    func() error
 	errorCounts   *errorCounts
 	exporter      *metrics.Exporter

@@ -45,7 +45,12 @@ func (s *statusServer) visibleStatus(v viewer, st api.Status) api.Status {
 	if v.visibleOwner != "" {
 		st.Content = nil
 	}
-	return v.hideOthersWork(st)
+	st = v.hideOthersWork(st)
+
+	if s.listProblems != nil { // last, so that a problem reveals nothing that was hidden
+		st.Problems = s.listProblems(&st)
+	}
+	return st
 }
 
 // hideOthersWork returns a status without the parts that name other clients' jobs, kinds or schedules. It applies

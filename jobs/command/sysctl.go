@@ -26,3 +26,17 @@ func blockingSysctl(sys fs.FS) string {
 	}
 	return ""
 }
+
+// SandboxHint returns the fix for the given cause of a sandbox failure.
+func SandboxHint(cause string) string {
+	switch cause {
+	case SysctlAppArmor:
+		return "load the package's AppArmor profile, or run 'sysctl " + cause + "=0'"
+	case SysctlClone:
+		return "run 'sysctl " + cause + "=1'"
+	case SysctlMaxNamespaces:
+		return "run 'sysctl " + cause + "=15000'"
+	}
+	return "the sandbox needs Linux 5.14 or later and permission to create user namespaces and mount /proc: check the container or systemd unit, and the sysctls " +
+		SysctlAppArmor + ", " + SysctlClone + " and " + SysctlMaxNamespaces
+}

@@ -57,11 +57,3 @@ func describeBlob(row *jobs.Row, c jobs.Content) string {
 	}
 	return fmt.Sprintf("%s (%s)", role, jobs.Plural(c.Size, "byte"))
 }
-
-// BlobAlarm reports how many jobs lost an input or output to disk damage. It returns "" for none.
-func BlobAlarm(s *api.Status) string {
-	if s.Content == nil || s.Content.LostJobs == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%s lost an input or output (%s)", jobs.Plural(s.Content.LostJobs, "job"), s.Content.LastLoss)
-}

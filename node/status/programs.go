@@ -114,12 +114,7 @@ func (r *Reader) kindTotals(st *api.Status) (all api.KindTotals) {
 	r.mu.Lock()
 	all.RateCompleted = r.programRate.rate
 	r.mu.Unlock()
-	if all.Unserved == 0 {
-		r.unservedSince.Store(nil)
-		return all
-	}
-	r.unservedSince.CompareAndSwap(nil, new(st.Now))
-	all.UnservedSince = r.unservedSince.Load()
+	all.UnservedSince = trackSince(&r.unservedSince, all.Unserved > 0, st.Now)
 	return all
 }
 

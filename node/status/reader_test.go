@@ -161,3 +161,24 @@ func TestStatus_pauseBecomesForecastOnlyIfAllJobsAreHeld(t *testing.T) {
 		t.Errorf("history has %v queued, want the hash job and the program job", got)
 	}
 }
+
+func TestStatus_launchDoesNotExtendTheWaitForAHashWorker(t *testing.T) {
+	f := newFixture(t)
+	f.fleet = api.FleetStatus{Kind: "ec2", Max: 1}
+	hash := jobs.Job{ID: jobs.ID{50}, V1: jobs.Value{1}, Iterations: 1 << 40}
+	jobstest.Must(f.queue.Enqueue(t.Context(), []jobs.Job{hash}, jobs.AckDefault))
+
+	for minute := range 7 {
+		f.fleet.Instances = []api.Instance{{State: "booting", LaunchedAt: new(f.now)}}
+		st := jobstest.Must(f.Status(t.Context()))
+		if got, want := isWorkerExpected(&st), minute < 5; got != want || st.NoHashWorkerSince == nil {
+			t.Errorf("after %d min without a worker since %v: expected is %t, want %t", minute, st.NoHashWorkerSince, got, want)
+		}
+		f.now = f.now.Add(time.Minute)
+	}
+
+	jobstest.Must(f.queue.Cancel(t.Context(), []jobs.ID{hash.ID}, false, jobs.AckDefault))
+	if got := jobstest.Must(f.Status(t.Context())).NoHashWorkerSince; got != nil {
+		t.Errorf("without jobs: got %v, want nil", got)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/node/internal/display"
 	"workmanager/web/api"
 )
 
@@ -23,7 +24,7 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 	if p.Session == api.SessionNone {
 		return nil // configured as a single node
 	}
-	if p.Session == "down" && p.Node == "" && p.Refused == "" {
+	if hasNeverConnected(p) {
 		return []string{"no peer has ever connected: every job is on this node's disk only"}
 	}
 	var out []string
@@ -70,6 +71,10 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 	return out
 }
 
+func hasNeverConnected(p *api.PeerStatus) bool {
+	return p.Session == "down" && p.Node == "" && p.Refused == ""
+}
+
 // describeCopies reports how many jobs the peer may lack, or have only in an earlier state.
 func describeCopies(p *api.PeerStatus) string {
 	if n := p.UnderReplicated + p.PeerArriving; n > 0 {
@@ -84,4 +89,16 @@ func PeerName(p *api.PeerStatus) string {
 		return "the peer"
 	}
 	return "node " + p.Node
+}
+
+// DescribeSkew describes the offset of a clock from this node's clock.
+func DescribeSkew(seconds float64) string {
+	d := display.Seconds(seconds)
+	switch {
+	case d.Abs() < 50*time.Millisecond: // as on the dashboard
+		return "in sync"
+	case d > 0:
+		return display.Duration(d) + " ahead"
+	}
+	return display.Duration(-d) + " behind"
 }

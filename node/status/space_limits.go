@@ -18,26 +18,45 @@ func IsShortOfInodes(s disk.Space) bool { return s.FreeInodes < min(s.Inodes/10,
 // isNearLimit reports whether at least 90% of a resource is used.
 func isNearLimit(used, left int64) bool { return used > 0 && left <= used/9 }
 
+const (
+	diskNearlyFull     = "the disk is nearly full"
+	otherFilesFillDisk = "other files fill the disk"
+)
+
+// repeatsFullDisk reports whether the warning about space and the refusal of jobs both say that this node's disk is
+// full. It matches their texts, because a status of 0.11.0 has a code for neither.
+func repeatsFullDisk(s *api.Status) bool {
+	if s.SpaceWarning == nil || !strings.Contains(s.WriteProblem, "the disk is full") {
+		return false
+	}
+	cause, _, _ := strings.Cut(s.SpaceWarning.Problem, ":")
+	return cause == diskNearlyFull || cause == otherFilesFillDisk
+}
+
 // checkSpace returns a warning with the main reason why storage refuses jobs, or is about to. It returns nil if there is none.
 func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
+	if w := r.checkReplicaSpace(st); w != nil { // nothing is deleted until that node has room
+		return w
+	}
+
 	p := r.store.Blobs.Pressure()
-	replica, blobs, database := r.checkReplicaSpace(st), r.checkBlobSpace(st, in, p), forecastSpace(in)
+	blobs, database := r.checkBlobSpace(st, in, p), forecastSpace(in)
 	if in.Space.Total == 0 || in.Space.Free >= 2*in.Space.Reserve() {
-		return cmp.Or(replica, blobs, database)
+		return cmp.Or(blobs, database)
 	}
 
 	// The disk is nearly full, so its largest user is the cause.
 	left := fmt.Sprintf("%s are free, and jobs are refused below %s", formatBytes(float64(in.Space.Free)), formatBytes(float64(in.Space.Reserve())))
 	enlarge := "enlarge the disk of node " + st.Node
-	nearlyFull := &api.SpaceWarning{Problem: "the disk is nearly full: " + left, Advice: enlarge}
+	nearlyFull := &api.SpaceWarning{Problem: diskNearlyFull + ": " + left, Advice: enlarge}
 	rowBytes := st.StoreBytes + st.WALBytes
 	switch otherBytes := in.Space.Total - in.Space.Free - rowBytes - p.Files.Used; {
 	case otherBytes > max(rowBytes, p.Files.Used):
-		return &api.SpaceWarning{Problem: "other files fill the disk: " + left, Advice: "remove other files, such as backups or logs, or " + enlarge}
+		return &api.SpaceWarning{Problem: otherFilesFillDisk + ": " + left, Advice: "remove other files, such as backups or logs, or " + enlarge}
 	case rowBytes > p.Files.Used:
-		return cmp.Or(replica, database, nearlyFull)
+		return cmp.Or(database, nearlyFull)
 	}
-	return cmp.Or(replica, blobs, nearlyFull)
+	return cmp.Or(blobs, nearlyFull)
 }
 
 // checkReplicaSpace returns a warning if a node has no room for the rows that it lacks. Neither node can delete any then.

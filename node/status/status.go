@@ -87,6 +87,7 @@ type Reader struct {
 	history *history
 
 	unservedSince atomic.Pointer[time.Time] // see api.KindTotals
+	noWorkerSince atomic.Pointer[time.Time] // see api.Status.NoHashWorkerSince
 	warnedAt      time.Time                 // when Run last logged a lack of space
 
 	mu            sync.Mutex // guards the rest
@@ -199,6 +200,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 			st.Workers += w.Cores
 		}
 	}
+	st.NoHashWorkerSince = trackSince(&r.noWorkerSince, lacksHashWorker(&st), st.Now)
 	st.Unconfined = r.unconfined()
 	st.FailingSchedules = r.failingSchedules()
 	var kinds []jobs.KindCount
@@ -234,6 +236,16 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	}
 	err = r.addSpace(ctx, &st)
 	return st, err
+}
+
+// trackSince records when a condition began to hold, and returns that time. It returns nil if it does not hold now.
+func trackSince(since *atomic.Pointer[time.Time], holds bool, now time.Time) *time.Time {
+	if !holds {
+		since.Store(nil)
+		return nil
+	}
+	since.CompareAndSwap(nil, &now)
+	return cmp.Or(since.Load(), &now) // a concurrent call may have cleared it
 }
 
 // laneRate returns the average speed of one hash job on the workers, in iterations per second. Each core of a worker

@@ -80,11 +80,11 @@ func (r Registered) chooseSandbox(ctx context.Context, w *programWorker) bool {
 		w.isSandboxed = true
 		log.Info("registered programs run in a sandbox, without a network")
 	case r.IsInstance:
-		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", SandboxHint(UnconfinedCause()))
+		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", command.SandboxHint(UnconfinedCause()))
 		return false
 	default:
 		w.unconfined = UnconfinedCause()
-		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", SandboxHint(w.unconfined))
+		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", command.SandboxHint(w.unconfined))
 	}
 	return true
 }
@@ -122,17 +122,3 @@ func (w *programWorker) sandboxCommand(job *client.Leased, libraries string) (co
 
 // UnconfinedCause returns why this machine has no sandbox: the name of a sysctl, or api.CauseOther.
 func UnconfinedCause() string { return cmp.Or(command.BlockingSysctl(), api.CauseOther) }
-
-// SandboxHint returns the fix for the given cause of a sandbox failure.
-func SandboxHint(cause string) string {
-	switch cause {
-	case command.SysctlAppArmor:
-		return "load the package's AppArmor profile, or run 'sysctl " + cause + "=0'"
-	case command.SysctlClone:
-		return "run 'sysctl " + cause + "=1'"
-	case command.SysctlMaxNamespaces:
-		return "run 'sysctl " + cause + "=15000'"
-	}
-	return "the sandbox needs Linux 5.14 or later and permission to create user namespaces and mount /proc: check the container or systemd unit, and the sysctls " +
-		command.SysctlAppArmor + ", " + command.SysctlClone + " and " + command.SysctlMaxNamespaces
-}

@@ -420,12 +420,26 @@ type Status struct {
 	ProgramConflicts []string `json:"program_conflicts,omitempty"`
 	// FailingSchedules lists the schedules that are failing. The list may be up to 10 s out of date.
 	FailingSchedules []FailingSchedule `json:"failing_schedules,omitempty"`
+	// NoHashWorkerSince is when this node first saw open hash jobs without a worker. It is nil if there is a worker
+	// or no such job, and before 0.12.0.
+	NoHashWorkerSince *time.Time `json:"no_hash_worker_since,omitempty"`
+	// Problems lists what the dashboard shows below the forecast. It omits what Forecast, Fleet and Peer describe,
+	// such as a missing worker or a peer that is down. It is empty before 0.12.0.
+	Problems []StatusProblem `json:"problems,omitempty"`
 
 	Peer PeerStatus `json:"peer"`
 
 	Certificate *CertificateStatus `json:"certificate,omitempty"` // nil without TLS
 
 	SinceStart SinceStart `json:"since_start"`
+}
+
+// StatusProblem is a condition that needs an operator's attention.
+type StatusProblem struct {
+	Code     string `json:"code"`
+	Severity string `json:"severity"` // notice, warning or critical
+	Text     string `json:"text"`
+	Advice   string `json:"advice,omitempty"`
 }
 
 // SpaceWarning reports that a limit on a node's storage refuses jobs, or soon will: the room for the database or

@@ -110,35 +110,9 @@ export function PolledForecast({ s }) {
 }
 
 /** Lists the problems that need an operator's attention. */
-export function listProblems(s) {
-  const list = [];
-  if (!s.writable) list.push("New jobs are refused: " + (s.write_problem || "the store cannot be written") + ". Reads still work.");
-  if (s.space_warning) list.push(`Space is running out: ${s.space_warning.problem}. To make room, ${s.space_warning.advice}.`);
-  const conflicts = s.program_conflicts ?? [];
-  for (const kind of conflicts) list.push(kind + " was registered as two different programs. The later registration is used; add the correct program again.");
-  if (s.alarms > conflicts.length) list.push(plural(s.alarms - conflicts.length, "alarm") + ": conflicting values for a job. See this node's log.");
-  for (const q of s.audit.quarantined.slice(0, 3)) list.push("Worker " + q.worker + " is quarantined: " + q.reason + ".");
-  const doubted = s.audit.disputed + (s.audit.quarantined.length ? s.audit.doubted : 0); // otherwise these are routine samples
-  if (doubted > 0) list.push(plural(doubted, "doubted hash value") + " to be recomputed.");
-  if (s.content?.lost_jobs > 0) list.push(plural(s.content.lost_jobs, "job") + " lost an input or output (" + s.content.last_loss + "). See this node's log.");
-  if (s.peer.compare.alarms > 0) list.push(plural(s.peer.compare.alarms, "job") + " damaged, or still different between the nodes after a repair. See this node's log.");
-  for (const { jobs, cause, program, advice } of s.stranded ?? []) {
-    list.push(`${plural(jobs, "due job")} without a worker, and the fleet launches none because of ${cause}${program ? ", " + program : ""}. ${advice}`);
-  }
-  if (s.peer.stale) list.push("For now, " + s.peer.stale + ".");
-  if (s.peer.refused) list.push("Replication with " + (s.peer.node ?? "the peer") + " is refused: " + s.peer.refused + ".");
-  const c = s.certificate;
-  const expiry = (days) => (days < 0 ? "has expired" : "expires in " + plural(days, "day"));
-  if (c && c.days_left < 30) list.push(`The certificate of ${s.node} ${expiry(c.days_left)}. Renew with workmanager init --renew.`);
-  const apiDays = c?.api_expires_at ? Math.floor((Date.parse(c.api_expires_at) - Date.parse(s.now)) / 86_400_000) : Infinity;
-  if (apiDays < 14) list.push(`The API certificate of ${s.node} ${expiry(apiDays)}. Replace the files of --api-cert and --api-key.`);
-  return list;
-}
-
 export function Trouble({ s }) {
-  const list = s ? listProblems(s) : [];
-  if (!list.length) return null;
-  return html`<section class="card bad" id="trouble" aria-label="Problems">${list.map((t) => html`<p key=${t}><span aria-hidden="true">■</span> ${plain(t)}</p>`)}</section>`;
+  if (!s?.problems?.length) return null;
+  return html`<section class="card bad" id="trouble" aria-label="Problems">${s.problems.map((p) => html`<p><span aria-hidden="true">■</span> ${plain(p.text)} ${plain(p.advice)}</p>`)}</section>`;
 }
 
 /** How long ended jobs are kept: a range, if they may be deleted early. */

@@ -21,6 +21,6 @@ func checkFleetSandbox(ctx context.Context, cfg node.Config, log *slog.Logger) s
 		return ""
 	}
 	cause := worker.UnconfinedCause()
-	log.Warn("the fleet will run registered programs without a sandbox, as this node's user", "err", err, "hint", worker.SandboxHint(cause))
+	log.Warn("the fleet will run registered programs without a sandbox, as this node's user", "err", err, "hint", command.SandboxHint(cause))
 	return cause
 }

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/tools/doctor"
+	"workmanager/node/status"
 )
 
 func checkFlags() []cli.Flag {
@@ -44,7 +45,8 @@ func statusCheck(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if err != nil {
 		out = doctor.UnknownHealth(err)
 	} else {
-		check := doctor.HealthCheck{MaxQueueAge: c.Duration("max-oldest"), MaxLag: c.Duration("max-lag"), MinNodes: nodes, NamesNodes: len(clients) > 1}
+		limits := status.Thresholds{MaxQueueAge: c.Duration("max-oldest"), MaxLag: c.Duration("max-lag")}
+		check := doctor.HealthCheck{Thresholds: limits, MinNodes: nodes, NamesNodes: len(clients) > 1}
 		out = doctor.CheckHealth(answers.statuses, check)
 		out.Summary = strings.Join(append(answers.failures, out.Summary), "; ")
 	}

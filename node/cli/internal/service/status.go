@@ -17,7 +17,6 @@ import (
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
-	"workmanager/node/internal/tools/doctor"
 	"workmanager/node/status"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -176,13 +175,18 @@ func hostRows(runs []api.Run) (rows [][]any) {
 	return rows
 }
 
-// otherPeerProblems returns the problems with the peer that the forecast does not already report.
-func otherPeerProblems(s api.Status) []string {
-	problems := doctor.PeerProblems(s)
-	if p := s.Peer; s.Forecast.State == api.ForecastSplit && p.Session == "down" && p.Refused == "" {
-		return problems[1:] // the first reports that the peer is down
+// printProblems prints a line for each problem of a node.
+func printProblems(stdout io.Writer, s *api.Status) {
+	for _, p := range status.Problems(s, status.DefaultThresholds) {
+		if !p.InStatus {
+			continue
+		}
+		line := status.Sentence(p.Text)
+		if p.Topic != status.PeerTopic || p.Severity == status.Critical { // other advice on the peer may refer to this command
+			line += " " + status.Sentence(p.Advice)
+		}
+		fmt.Fprintln(stdout, display.Printable(strings.TrimSpace(line)))
 	}
-	return problems
 }
 
 // printOtherNode prints the problems that only the peer's own status shows.
@@ -191,8 +195,10 @@ func printOtherNode(stdout io.Writer, details statusDetails) {
 		fmt.Fprintf(stdout, "Warning: %s.\n", display.Printable(failure))
 	}
 	if details.peer != nil {
-		for _, problem := range doctor.NodeProblems(details.peer) {
-			fmt.Fprintf(stdout, "Node %s: %s.\n", details.peer.Node, display.Printable(problem))
+		for _, p := range status.Problems(details.peer, status.DefaultThresholds) {
+			if p.IsInCheck() && !p.OfQueue {
+				fmt.Fprintf(stdout, "Node %s: %s.\n", details.peer.Node, display.Printable(p.Brief))
+			}
 		}
 	}
 }
@@ -213,34 +219,10 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	printRetrying(stdout, details.retrying)
 	printFailingSchedules(stdout, s.FailingSchedules)
 	printPauses(stdout, s.Pauses)
-	for _, kind := range s.ProgramConflicts {
-		fmt.Fprintf(stdout, "ALARM: %s.\n", jobs.DescribeConflict(kind))
-	}
-	if s.ValueAlarms() > 0 {
-		fmt.Fprintf(stdout, "ALARM: %s detected between workers or on recomputation; see the node's log.\n", jobs.Plural(s.ValueAlarms(), "conflicting value"))
-	}
-	if alarm := status.BlobAlarm(&s); alarm != "" {
-		fmt.Fprintf(stdout, "ALARM: %s; see the node's log.\n", display.Printable(alarm))
-	}
-	for _, b := range s.Audit.Quarantined[:min(len(s.Audit.Quarantined), 5)] {
-		fmt.Fprintf(stdout, "QUARANTINED: worker %s, since %s: %s\n", b.Worker, b.At.Local().Format(time.DateTime), b.Reason)
-	}
-	doubted := s.Audit.Disputed
-	if len(s.Audit.Quarantined) > 0 { // otherwise these are routine samples
-		doubted += s.Audit.Doubted
-	}
-	if doubted > 0 {
-		fmt.Fprintf(stdout, "%s to be recomputed.\n", jobs.Plural(doubted, "doubted hash value"))
-	}
-	for _, line := range slices.Concat(describeClientLimit(s), otherPeerProblems(s), doctor.CertificateProblems(s)) {
+	for _, line := range describeClientLimit(s) {
 		fmt.Fprintln(stdout, line)
 	}
-	for _, stranded := range s.Stranded {
-		fmt.Fprintf(stdout, "%s. %s\n", doctor.DescribeStranded(stranded), stranded.Advice)
-	}
-	if w := s.SpaceWarning; w != nil {
-		fmt.Fprintf(stdout, "Space is running out: %s.\nTo make room, %s.\n", w.Problem, w.Advice)
-	}
+	printProblems(stdout, &s)
 	printOtherNode(stdout, details)
 
 	peer := s.Peer
@@ -338,7 +320,7 @@ func printPeer(stdout io.Writer, s api.Status) error {
 		copied = "lagging"
 	}
 	behind := jobs.Plural(peer.Behind, "job")
-	clock := doctor.DescribeSkew(peer.SkewSeconds)
+	clock := status.DescribeSkew(peer.SkewSeconds)
 	if peer.Session == "down" {
 		behind, clock = "unknown", "unknown"
 	}
@@ -399,15 +381,8 @@ func describeSession(session string) string {
 // formatForecast returns the node's forecast, as on the dashboard, with the end time in the local zone.
 func formatForecast(s api.Status, now time.Time) string {
 	prefix := ""
-	if !s.Writable {
-		prefix = "New jobs are refused"
-		if s.WriteProblem != "" {
-			prefix += ": " + s.WriteProblem
-		}
-		prefix += ". "
-	}
 	if s.Peer.Stale != "" {
-		prefix += fmt.Sprintf("This node leases no jobs until it has caught up with %s. ", status.PeerName(&s.Peer))
+		prefix = fmt.Sprintf("This node leases no jobs until it has caught up with %s. ", status.PeerName(&s.Peer))
 	}
 	f := s.Forecast
 	at := ""

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/internal/tools/doctor"
 	"workmanager/web/api"
 )
 
@@ -38,7 +37,7 @@ func TestPrintStatus_showsHistoryAndSpaceWarning(t *testing.T) {
 	if err := printStatus(&out, term.FormatTable, s, statusDetails{}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"The job history reaches back 40s", "no room.\nTo make room, enlarge the disk."} {
+	for _, want := range []string{"The job history reaches back 40s", "no room. Enlarge the disk."} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
 		}
@@ -74,7 +73,7 @@ func TestPeerTrouble(t *testing.T) {
 		"behind after a start": {func(s *api.Status) { s.Peer.Complete, s.Peer.Behind = false, 1 },
 			"This node is still copying jobs from node b: up to 1 row left."},
 		"alarm": {func(s *api.Status) { s.Peer.Compare.Alarms = 2 },
-			"ALARM: 2 jobs damaged, or different at the two nodes again after a repair; see the node's log."},
+			"ALARM: 2 jobs damaged, or different at the two nodes again after a repair. See the node's log, and WorkmanagerRowsDamaged in /docs/alerts."},
 		"compare failed": {func(s *api.Status) { s.Peer.Compare.Error = "b stopped" },
 			"The last comparison of the two nodes failed: b stopped."},
 		"ahead":  {func(s *api.Status) { s.Peer.SkewSeconds = 1.25 }, "The clock of b is 1.3s ahead."},
@@ -84,7 +83,9 @@ func TestPeerTrouble(t *testing.T) {
 		"in sync": {func(s *api.Status) { s.Peer.SkewSeconds = -0.4 }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := strings.Join(doctor.PeerProblems(pairStatus(row.change)), "\n"); got != row.want {
+			var out strings.Builder
+			printProblems(&out, new(pairStatus(row.change)))
+			if got := strings.TrimSpace(out.String()); got != row.want {
 				t.Errorf("got  %q\nwant %q", got, row.want)
 			}
 		})
@@ -204,12 +205,11 @@ func TestForecast(t *testing.T) {
 	at := func(d time.Duration) *time.Time { x := now.Add(d).UTC(); return &x }
 	for want, s := range map[string]api.Status{
 		"Nothing queued.": {Writable: true, Forecast: api.Forecast{Text: "Nothing queued"}},
-		"b down for 9 s. 5 jobs clear in about 35 min.":                                       {Writable: true, Forecast: api.Forecast{State: "split", Text: "b down for 9 s", Reason: "5 jobs clear in about 35 min.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
-		"3 jobs queued, measuring. No rate is known yet.":                                     {Writable: true, Forecast: api.Forecast{Text: "3 jobs queued, measuring", Reason: "No rate is known yet."}},
-		"12,480 jobs clear in about 35 min (14:35). 6.3/s done.":                              {Writable: true, Forecast: api.Forecast{State: "draining", Text: "12,480 jobs clear in about 35 min", Reason: "6.3/s done.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
-		"2 jobs clear in about 5 s. 1/s done.":                                                {Writable: true, Forecast: api.Forecast{State: "draining", Text: "2 jobs clear in about 5 s", Reason: "1/s done.", LeftSeconds: 5, DoneAt: at(5 * time.Second)}},
-		"1 job clears in about 30 days (2026-12-25).":                                         {Writable: true, Forecast: api.Forecast{State: "draining", Text: "1 job clears in about 30 days", LeftSeconds: 2592000, DoneAt: at(720 * time.Hour)}},
-		"New jobs are refused: 1 MiB left on the disk, 64 MiB are kept free. Nothing queued.": {WriteProblem: "1 MiB left on the disk, 64 MiB are kept free", Forecast: api.Forecast{Text: "Nothing queued"}},
+		"b down for 9 s. 5 jobs clear in about 35 min.":          {Writable: true, Forecast: api.Forecast{State: "split", Text: "b down for 9 s", Reason: "5 jobs clear in about 35 min.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
+		"3 jobs queued, measuring. No rate is known yet.":        {Writable: true, Forecast: api.Forecast{Text: "3 jobs queued, measuring", Reason: "No rate is known yet."}},
+		"12,480 jobs clear in about 35 min (14:35). 6.3/s done.": {Writable: true, Forecast: api.Forecast{State: "draining", Text: "12,480 jobs clear in about 35 min", Reason: "6.3/s done.", LeftSeconds: 2100, DoneAt: at(35 * time.Minute)}},
+		"2 jobs clear in about 5 s. 1/s done.":                   {Writable: true, Forecast: api.Forecast{State: "draining", Text: "2 jobs clear in about 5 s", Reason: "1/s done.", LeftSeconds: 5, DoneAt: at(5 * time.Second)}},
+		"1 job clears in about 30 days (2026-12-25).":            {Writable: true, Forecast: api.Forecast{State: "draining", Text: "1 job clears in about 30 days", LeftSeconds: 2592000, DoneAt: at(720 * time.Hour)}},
 	} {
 		if got := formatForecast(s, now); got != want {
 			t.Errorf("forecast = %q, want %q", got, want)

@@ -143,7 +143,7 @@ func (d *doctor) checkKeys() {
 		return
 	}
 	d.checkExpiry("certificate", "the certificate in "+d.Keys, expiry.Node, "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node")
-	d.checkExpiry("authority", "the CA certificate in "+d.Keys, expiry.CA, "create new keys with 'workmanager init' and restart both nodes with them")
+	d.checkExpiry("authority", "the CA certificate in "+d.Keys, expiry.CA, status.RenewCAAdvice)
 }
 
 func isReadOnlyMount(dir string) bool { return unix.Access(dir, unix.W_OK) == unix.EROFS }
@@ -153,7 +153,7 @@ func (d *doctor) checkExpiry(check, what string, at time.Time, fix string) {
 	switch day := at.UTC().Format(time.DateOnly); {
 	case left <= 0:
 		d.add(check, Fail, fix, "%s expired on %s", what, day)
-	case left < WarnDays*24*time.Hour:
+	case left < status.WarnDays*24*time.Hour:
 		d.add(check, Warn, fix, "%s expires in %s, on %s", what, jobs.Plural(left/(24*time.Hour), "day"), day)
 	default:
 		d.add(check, OK, "", "%s is valid until %s", what, day)

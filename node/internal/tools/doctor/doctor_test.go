@@ -152,7 +152,7 @@ func TestIsLoopbackName(t *testing.T) {
 	}
 }
 
-func TestCheckFleet_reportsPause(t *testing.T) {
+func TestCheckStatus_reportsPause(t *testing.T) {
 	for name, tc := range map[string]struct {
 		fleet api.FleetStatus
 		want  string
@@ -163,7 +163,8 @@ func TestCheckFleet_reportsPause(t *testing.T) {
 		"by an operator":         {api.FleetStatus{Paused: ec2.OperatorPause, PauseAsked: true}, "fleet resume"},
 	} {
 		d := &doctor{}
-		d.checkFleet("node a", tc.fleet)
+		d.checkStatus(api.Status{Writable: true, Fleet: tc.fleet})
+		d.findings = slices.DeleteFunc(d.findings, func(f Finding) bool { return f.Check != "fleet" })
 		if len(d.findings) != 1 || !strings.Contains(d.findings[0].What+d.findings[0].Next, tc.want) {
 			t.Errorf("%s: found %+v, want %q", name, d.findings, tc.want)
 		}

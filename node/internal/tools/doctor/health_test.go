@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/node/status"
 	"workmanager/web/api"
 )
 
@@ -71,7 +72,7 @@ func TestCheckHealth(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := healthy
 			row.change(&s)
-			check := HealthCheck{MaxQueueAge: 10 * time.Minute, MaxLag: 5 * time.Second, MinNodes: row.nodes}
+			check := HealthCheck{Thresholds: status.Thresholds{MaxQueueAge: 10 * time.Minute, MaxLag: 5 * time.Second}, MinNodes: row.nodes}
 			got := CheckHealth([]api.Status{s}, check)
 			if got.Code != row.code || got.State != healthStates[row.code] || !strings.Contains(got.Summary, row.want) || (len(got.Problems) > 0) != (row.code > 0) {
 				t.Errorf("CheckHealth() = %+v, want %s with %q", got, healthStates[row.code], row.want)

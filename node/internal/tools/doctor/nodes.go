@@ -25,7 +25,6 @@ import (
 	"workmanager/node/keys"
 	"workmanager/node/run/own/private"
 	"workmanager/node/status"
-	"workmanager/node/worker"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -212,7 +211,7 @@ func (d *doctor) checkAPI(ctx context.Context, u, host string, secure bool) bool
 	renew := "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node"
 	isNode := keys.IsNodeCertificate(leaf)
 	if !isNode {
-		renew = "renew the certificate of the proxy, or " + renewAPIFix
+		renew = "renew the certificate of the proxy, or " + status.RenewAPIAdvice
 	}
 	paths, err := leaf.Verify(opt)
 	if err != nil {
@@ -263,9 +262,9 @@ func (d *doctor) fetchStatus(ctx context.Context, u, token string) (api.Status, 
 func (d *doctor) checkClock(what string, skew, margin time.Duration) {
 	fix := "check each machine's clock with 'timedatectl', and install chrony"
 	switch off := max(skew.Abs()-margin, 0); {
-	case off >= FailSkew:
+	case off >= status.FailSkew:
 		d.add("clock", Fail, fix, "%s differ by %s", what, display.Duration(skew.Abs()))
-	case off >= warnSkew:
+	case off >= status.WarnSkew:
 		d.add("clock", Warn, fix, "%s differ by %s", what, display.Duration(skew.Abs()))
 	default:
 		d.add("clock", OK, "", "%s differ by less than %s", what, display.Duration(max(skew.Abs(), 10*time.Millisecond)+margin))
@@ -290,16 +289,17 @@ func (d *doctor) checkStatus(st api.Status) {
 		humanize.IBytes(uint64(max(0, st.StoreBytes+st.WALBytes))), humanize.IBytes(uint64(max(0, st.DiskFreeBytes))))
 	if st.Writable {
 		d.add("database", OK, "", "%s", size)
-	} else {
-		fix := "free disk space on the node, or raise --max-store-bytes; if neither is full, read the node's log"
-		if strings.HasSuffix(st.Peer.Refused, st.WriteProblem) { // the cause is a duplicate node name
-			fix = "stop one of the two nodes with this name, then restart this node if you kept it"
+	}
+
+	var peerProblems []*status.Problem
+	for _, p := range dropRepeats(status.Problems(&st, status.DefaultThresholds)) {
+		if p.Topic == status.PeerTopic {
+			peerProblems = append(peerProblems, p)
+		} else if p.Topic != "" {
+			d.add(p.Topic, stateOf(p), p.Advice, "%s: %s", name, p.Text)
 		}
-		d.add("database", Fail, fix, "%s rejects new jobs: %s", name, st.WriteProblem)
 	}
-	if w := st.SpaceWarning; w != nil {
-		d.add("history", Warn, w.Advice, "%s: %s", name, w.Problem)
-	}
+
 	// Backups need twice the used bytes. Without that, free pages matter if they exceed the disk's free space.
 	isShort := !st.Writable || st.DiskFreeBytes < max(2*(st.StoreBytes-st.ReusableBytes), lowSpace)
 	if isShort && st.ReusableBytes > st.DiskFreeBytes && !st.Private {
@@ -310,76 +310,34 @@ func (d *doctor) checkStatus(st api.Status) {
 		d.add("database", Warn, fix, "%s: %s of the database file are free for new jobs, but not for large inputs, outputs or backups",
 			name, humanize.IBytes(uint64(st.ReusableBytes)))
 	}
-	for _, kind := range st.ProgramConflicts {
-		d.add("programs", Fail, "'workmanager program ls' shows the version in effect", "%s: %s", name, jobs.DescribeConflict(kind))
-	}
-	if st.ValueAlarms() > 0 { // conflicting values of a hash job
-		d.add("values", Fail, "see the node's log, and WorkmanagerValuesDisagree in /docs/alerts", "%s found %s of different values for one job", name, jobs.Plural(st.ValueAlarms(), "pair"))
-	}
-	if alarm := status.BlobAlarm(&st); alarm != "" { // jobs lost an input or output to disk damage
-		d.add("values", Fail, "see the node's log, and WorkmanagerBlobsLost in /docs/alerts", "at %s, %s", name, alarm)
-	}
-	if n := len(st.Audit.Quarantined); n > 0 {
-		d.add("values", Fail, "stop that worker, or run 'workmanager quarantine lift' once its machine is repaired", "%s has quarantined %s, including %s: %s", name, jobs.Plural(n, "worker"), st.Audit.Quarantined[0].Worker, st.Audit.Quarantined[0].Reason)
-	}
-	if c := st.Certificate; c != nil {
-		if c.CADaysLeft < WarnDays {
-			d.checkExpiry("authority", "the CA certificate of "+name, c.CAExpiresAt, "create new keys with 'workmanager init' and restart both nodes with them")
-		}
-		if _, isSoon := apiDaysLeft(&st); isSoon {
-			d.checkExpiry("certificate", "the API certificate of "+name, c.APIExpiresAt, renewAPIFix)
-		}
-	}
-	for _, u := range st.Unconfined { // workers that run programs without a sandbox
-		d.add("sandbox", Warn, worker.SandboxHint(u.Cause)+"; then restart those workers, or the node that runs the fleet", "%s: %s", name, DescribeUnconfined(u))
-	}
-	for _, s := range st.Stranded {
-		d.add("fleet", Warn, s.Advice, "%s: %s", name, DescribeStranded(s))
-	}
-	d.checkFleet(name, st.Fleet)
-	d.checkPeer(name, st)
+	d.checkPeer(name, st.Peer, peerProblems)
 }
 
-// checkFleet warns if the launching of EC2 workers is paused.
-func (d *doctor) checkFleet(name string, f api.FleetStatus) {
-	switch {
-	case f.Paused == "":
-	case f.PauseAsked:
-		d.add("fleet", Warn, "run 'workmanager fleet resume'", "%s launches no workers: %s", name, f.Paused)
-	case f.Paused == api.PausedForNow: // clients see this value instead of the actual reason
-		d.add("fleet", Warn, "run doctor with an operator's token to see the reason", "%s launches no workers", name)
-	default:
-		d.add("fleet", Warn, "correct the cause, and the fleet retries by itself; 'workmanager fleet explain' at the leader lists any rejected launches", "%s launches no workers: %s", name, f.Paused)
+func stateOf(p *status.Problem) string {
+	if p.FailsDoctor {
+		return Fail
 	}
+	return Warn
 }
 
-func (d *doctor) checkPeer(name string, st api.Status) {
-	peer := st.Peer
-	problems := strings.Join(PeerProblems(st), " ")
+// checkPeer adds one finding for all problems with the peer, of which the first is the worst.
+func (d *doctor) checkPeer(name string, peer api.PeerStatus, problems []*status.Problem) {
+	text := name + ":"
+	for _, p := range problems {
+		text += " " + status.Sentence(p.Text)
+	}
+
 	switch {
+	case d.unresponsive[peer.API] && peer.Refused == "":
+		d.add("peer", Fail, unresponsiveFix, "%s", text)
+	case len(problems) > 0:
+		d.add("peer", stateOf(problems[0]), problems[0].Advice, "%s", text)
 	case peer.Session == api.SessionNone:
 		d.add("peer", Warn, "start a second node with --join and this node's gossip address", "%s has no peer: every job is on one disk", name)
-		return
-	case peer.Refused != "":
-		d.add("peer", Fail, "both nodes need the same --cluster and keys, but different names and data directories", "%s and its peer do not replicate: %s", name, peer.Refused)
-	case d.unresponsive[peer.API]:
-		d.add("peer", Fail, unresponsiveFix, "%s: %s", name, problems)
-	case peer.Session == "down":
-		d.add("peer", Fail, "is the other node running? Are its API port (TCP) and gossip port (TCP and UDP) reachable from here?", "%s: %s", name, problems)
-	case peer.Session == "connected": // replication works in only one direction
-		d.add("peer", Fail, "open the ports in both directions: API (TCP) and gossip (TCP and UDP)", "%s: %s", name, problems)
-	case len(status.Apart(&st, status.InFlight)) > 0: // some rows (job states) may be on a single disk
-		fix := "keep both nodes running until they are in sync; 'workmanager status --watch' shows the progress"
-		if w := st.SpaceWarning; w != nil {
-			fix = "a node needs room to catch up: " + w.Advice
-		}
-		d.add("peer", Fail, fix, "%s: %s", name, problems)
-	case problems != "":
-		d.add("peer", Warn, "'workmanager status' shows both nodes", "%s: %s", name, problems)
 	default:
 		d.add("peer", OK, "", "%s and node %s are in sync, %s behind", name, peer.Node, jobs.Plural(peer.UnderReplicated, "row"))
 	}
-	if peer.Session != "down" {
+	if peer.Session != "down" && peer.Session != api.SessionNone {
 		d.checkClock(fmt.Sprintf("the clocks of %s and node %s", name, peer.Node), display.Seconds(peer.SkewSeconds), 0)
 	}
 }
