@@ -56,6 +56,7 @@ func TestStatus_totals(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cfg := Config{Limits: jobs.DefaultLimits(), Keeper: doorman{}, Status: &machines{}, Reader: idle{}, Shared: c.shared, OpenOf: func(owner string) int64 { return int64(len(owner)) }}
+				cfg.Problems = func(s *api.Status) []api.StatusProblem { return []api.StatusProblem{{Text: s.Fleet.Paused}} }
 				if c.open {
 					cfg.Keeper = nil
 				}

@@ -282,3 +282,24 @@ func TestDisk_bothNodesNameTheDiskThatIsTooSmall(t *testing.T) {
 		})
 	}
 }
+
+func TestDisk_otherFilesDoNotHideAStuckPeer(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	p := newSmallPair(t, "size=96m")
+	p.b.Stop()
+	p.remount("size=16m", "b")
+	p.growDatabase(20 << 20)
+
+	filler := strconv.FormatInt(p.status(p.a).DiskFreeBytes-3<<20, 10)
+	jobstest.Check(t, p.ns.run("fallocate", "-l", filler, filepath.Join(p.data, "a", "other")))
+	harness.PollSlowly(t, time.Minute, "a warns of other files", func() string {
+		if out := p.command(p.a, "status", "--check"); !strings.Contains(out, "remove other files") {
+			return "the check prints: " + out
+		}
+		return ""
+	})
+
+	p.b = p.start("b")
+	p.awaitAdvice("node b cannot store replicated jobs")
+}
