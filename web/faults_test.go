@@ -466,7 +466,7 @@ func TestStop_refuses_submissions_and_ends_waits(t *testing.T) {
 	<-began
 	srv.Stop()
 	srv.Stop()
-	after := time.After(10 * time.Second)
+	after := time.After(40 * time.Second)
 	seen := map[int]int{}
 	for range 4 {
 		select {

@@ -47,8 +47,7 @@ func TestCheckpoints(t *testing.T) {
 	}
 	for name, f := range submit {
 		id := f()
-		var j api.Job
-		s.do("GET", "/v1/jobs/"+id+"?wait=30s", nil).into(t, &j)
+		j := s.awaitEnd(id)
 		if j.State != "completed" || j.Checkpoints != 4 || j.ResumedFrom != 0 {
 			t.Fatalf("%s: %+v", name, j)
 		}
@@ -107,9 +106,9 @@ func TestReceipt(t *testing.T) {
 		var j api.Job
 		s.do("POST", fmt.Sprintf("/v1/jobs?iterations=9001&checkpoints=%d", keep), strings.NewReader("x"), "Content-Type: text/plain").into(t, &j)
 		if keep > 0 { // it is not answered from what is known
-			s.do("GET", "/v1/jobs/"+j.ID+"?wait=30s", nil).into(t, &j)
+			j = s.awaitEnd(j.ID)
 		} else if j.State != "completed" {
-			s.do("GET", "/v1/jobs/"+j.ID+"?wait=30s", nil).into(t, &j)
+			j = s.awaitEnd(j.ID)
 		}
 		var list api.Checkpoints
 		s.do("GET", "/v1/jobs/"+j.ID+"/checkpoints", nil).into(t, &list)

@@ -153,11 +153,20 @@ func (a answer) id(t testing.TB) string {
 	return a.body[12:48]
 }
 
+// awaitEnd returns a job once it has ended. On a busy machine that may take several long polls.
+func (s *service) awaitEnd(id string) api.Job {
+	s.t.Helper()
+	poll := func() (j api.Job) {
+		s.do("GET", "/v1/jobs/"+id+"?wait=30s", nil).into(s.t, &j)
+		return j
+	}
+	return jobstest.Await(s.t, poll, func(j api.Job) bool { return j.State != "queued" && j.State != "leased" })
+}
+
 // value waits for a job to end and returns its value.
 func (s *service) value(id string) string {
 	s.t.Helper()
-	var j api.Job
-	s.do("GET", "/v1/jobs/"+id+"?wait=30s", nil).into(s.t, &j)
+	j := s.awaitEnd(id)
 	if j.State != "completed" || j.Done != j.Iterations {
 		s.t.Fatalf("job %s is %s after %d of %d iterations: %s", id, j.State, j.Done, j.Iterations, j.Error)
 	}

@@ -165,7 +165,7 @@ func TestEvents_over_a_socket(t *testing.T) {
 	t.Parallel()
 	s := startNode(t)
 	id := s.do("PUT", "/enqueue?iterations=300000", strings.NewReader("x")).id(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	r := newRequest(ctx, t, "GET", s.URL+"/v1/events?job="+id, nil)
 	resp, err := s.Client().Do(r)

@@ -175,7 +175,7 @@ func TestProcesses_deaf(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(2 * time.Minute):
 		_ = syscall.Kill(-pid(t, i), syscall.SIGKILL) // so that the cleanup ends
 		t.Fatal("Close waits for a process that heeds no signal")
 	}

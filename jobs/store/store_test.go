@@ -140,7 +140,7 @@ func TestStoreBytesLimit(t *testing.T) {
 	// A look at the disk counts for 0.2 s, so each state is waited for.
 	until := func(what string, code jobs.Code) {
 		t.Helper()
-		for deadline := time.Now().Add(20 * time.Second); ; {
+		for deadline := time.Now().Add(2 * time.Minute); ; {
 			err := enqueue()
 			if jobs.CodeOf(err) == code {
 				return

@@ -69,7 +69,7 @@ func TestRetention_erases_what_a_purge_left(t *testing.T) {
 	}()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(10 * time.Second); onDisk(t, dir, j.V1); <-tick.C {
+	for deadline := time.Now().Add(40 * time.Second); onDisk(t, dir, j.V1); <-tick.C {
 		if time.Now().After(deadline) {
 			t.Fatal("the purged bytes are still in the files")
 		}

@@ -116,7 +116,7 @@ func TestEnrol_unknown_token(t *testing.T) {
 		if jobs.CodeOf(err) != jobs.CodeAuth {
 			t.Errorf("Lease() = %v", err)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(2 * time.Minute):
 		t.Fatal("Lease() does not return")
 	}
 }

@@ -32,6 +32,9 @@ const (
 	healthPath = "healthz"
 )
 
+// scheduleProbe is a variable for tests.
+var scheduleProbe = time.AfterFunc
+
 var errNodeHung = errors.New("node accepts connections but does not respond, while another node does")
 
 // hangDetector is a transport that cancels requests to a hung node.
@@ -51,7 +54,7 @@ func (c *Client) withHangDetector(h *http.Client) *http.Client {
 
 func (w *hangDetector) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(req.Context())
-	timer := time.AfterFunc(probeAfter, func() { w.probe(ctx, req.URL, cancel) })
+	timer := scheduleProbe(probeAfter, func() { w.probe(ctx, req.URL, cancel) })
 	stop := func() {
 		timer.Stop()
 		cancel(nil)

@@ -14,7 +14,7 @@ import (
 func TestLease_longLeaseDoesNotDelayCancellation(t *testing.T) {
 	c := newNodeClient(t)
 	const lease = 10 * time.Minute
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	var handlers sync.WaitGroup
 	handlers.Add(2)

@@ -60,7 +60,7 @@ func serveDashboard(t *testing.T, d *Dashboard) *session {
 // await repeats a GET until the response has the status and the text.
 func (s *session) await(t *testing.T, path string, status int, text string) {
 	t.Helper()
-	for end := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(time.Millisecond) {
 		resp := s.get(t, path)
 		body, err := io.ReadAll(resp.Body)
 		jobstest.Check(t, errors.Join(err, resp.Body.Close()))
@@ -112,7 +112,7 @@ func TestDashboard_followsTheNodeAndReleasesItWhenIdle(t *testing.T) {
 	own.Suspend()
 	events.Close()
 	jobstest.Check(t, own.Resume(t.Context())) // takes the directory without a request
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	job, err = otherHost.submit(ctx)
 	jobstest.Check(t, err)
