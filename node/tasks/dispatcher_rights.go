@@ -139,10 +139,13 @@ func (d *Dispatcher) checkLeaseHolder(ctx context.Context, ticket string) error 
 		return nil
 	case slices.Contains(holders, ""):
 		return d.checkRegistered(ctx, id)
-	case d.isHolderAtPeer(ctx, ticket):
-		return nil
-	case attempt == task.Attempt && task.Holder() != "":
-		return errNoLease
+	default:
+		if isHolder, err := d.isHolderAtPeer(ctx, ticket); isHolder || err != nil {
+			return err
+		}
+		if attempt == task.Attempt && task.Holder() != "" {
+			return errNoLease
+		}
 	}
 	return jobs.Errorf(jobs.CodeLeaseEnded, "the lease of job %s has ended; stop working on it", id)
 }
@@ -151,15 +154,19 @@ const holdersTopic = "holders"
 
 // isHolderAtPeer reports whether the peer knows the worker of ctx as a holder of the ticket's lease. If both nodes have
 // leased one attempt, only the node whose lease has lost the merge knows its worker.
-func (d *Dispatcher) isHolderAtPeer(ctx context.Context, ticket string) bool {
+func (d *Dispatcher) isHolderAtPeer(ctx context.Context, ticket string) (bool, error) {
 	body, err := d.pair.Query(ctx, holdersTopic, ticket)
-	if err != nil {
-		return false
+	if jobs.CodeOf(err) == jobs.CodeUnavailable && d.pair.MayTakeOver() == "" {
+		return false, err // the worker tries again, or at the peer
+	}
+	if err != nil { // there is no live peer, or it runs 0.11.0 or older
+		return false, nil
 	}
 	defer body.Close() //nolint:errcheck // read-only
 
 	var holders []string
-	return json.NewDecoder(body).Decode(&holders) == nil && slices.Contains(holders, jobs.WorkerOf(ctx))
+	err = json.NewDecoder(body).Decode(&holders)
+	return slices.Contains(holders, jobs.WorkerOf(ctx)), err
 }
 
 // serveHolders answers the peer's isHolderAtPeer.
