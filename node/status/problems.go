@@ -106,6 +106,11 @@ func (l *problemList) checkStorage(s *api.Status) {
 			p.Advice = w.Advice
 			p.Brief += " (" + w.Advice + ")"
 			w = nil
+		case areBothDisksFull(s):
+			p.Text += "; " + w.Problem
+			p.Advice = w.Advice
+			p.Brief = p.Text + " (" + w.Advice + ")"
+			w = nil
 		}
 	}
 

@@ -33,6 +33,12 @@ func repeatsFullDisk(s *api.Status) bool {
 	return cause == diskNearlyFull || cause == otherFilesFillDisk
 }
 
+// areBothDisksFull is like repeatsFullDisk, for the warning of checkReplicaSpace that names both nodes.
+func areBothDisksFull(s *api.Status) bool {
+	namesBoth := s.SpaceWarning != nil && strings.HasPrefix(s.SpaceWarning.Problem, "node "+s.Node+" and ")
+	return namesBoth && strings.Contains(s.WriteProblem, "the disk is full")
+}
+
 // checkSpace returns a warning with the main reason why storage refuses jobs, or is about to. It returns nil if there is none.
 func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
 	if w := r.checkReplicaSpace(st); w != nil { // nothing is deleted until that node has room

@@ -58,6 +58,8 @@ func TestProblems_verdictOfEachInterface(t *testing.T) {
 		{"cannot commit", `"writable":false,"write_problem":"I/O error"`, "read_only", "CRITICAL fail:database status dashboard", same},
 		{"other files fill the disk", `"writable":false,"write_problem":"the disk is full","space_warning":{"problem":"other files fill the disk"}`,
 			"read_only", "CRITICAL fail:database warn:history status dashboard", "CRITICAL fail:database status dashboard"},
+		{"both disks are full", `"writable":false,"write_problem":"the disk is full","space_warning":{"problem":"node a and node b cannot store replicated jobs"}`,
+			"read_only", "CRITICAL fail:database warn:history status dashboard", "CRITICAL fail:database status dashboard"},
 		{"little space", `"space_warning":{"problem":"no room"}`, "space", "WARNING warn:history status dashboard", same},
 		{"refused outputs", `"all_kinds":{"refused_outputs":1}`, "outputs_refused", "WARNING", same},
 		{"conflicting values", `"alarms":1`, "values_conflict", "CRITICAL fail:values status dashboard", same},

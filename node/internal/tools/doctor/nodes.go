@@ -293,6 +293,9 @@ func (d *doctor) checkStatus(st api.Status) {
 
 	var peerProblems []*status.Problem
 	for _, p := range dropRepeats(status.Problems(&st, status.DefaultThresholds)) {
+		if p.Code == "quarantine" { // the text names only one worker
+			p.Text = p.Brief + "; " + p.Text
+		}
 		if p.Topic == status.PeerTopic {
 			peerProblems = append(peerProblems, p)
 		} else if p.Topic != "" {
@@ -323,15 +326,19 @@ func stateOf(p *status.Problem) string {
 // checkPeer adds one finding for all problems with the peer, of which the first is the worst.
 func (d *doctor) checkPeer(name string, peer api.PeerStatus, problems []*status.Problem) {
 	text := name + ":"
-	for _, p := range problems {
+	var advice []string
+	for i, p := range problems {
 		text += " " + status.Sentence(p.Text)
+		if i == 0 || p.FailsDoctor {
+			advice = append(advice, p.Advice)
+		}
 	}
 
 	switch {
 	case d.unresponsive[peer.API] && peer.Refused == "":
 		d.add("peer", Fail, unresponsiveFix, "%s", text)
 	case len(problems) > 0:
-		d.add("peer", stateOf(problems[0]), problems[0].Advice, "%s", text)
+		d.add("peer", stateOf(problems[0]), strings.Join(slices.Compact(advice), "; "), "%s", text)
 	case peer.Session == api.SessionNone:
 		d.add("peer", Warn, "start a second node with --join and this node's gossip address", "%s has no peer: every job is on one disk", name)
 	default:
