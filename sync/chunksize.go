@@ -50,7 +50,7 @@ func (s *chunkSizer) next(now time.Time, c *jobs.Chunk, lastLocal jobs.LSeq) (ro
 
 	// New rows fill a chunk first. Leave room for those that wait, and for as many as c has.
 	rows = int(min(c.Next.SeenHead-c.Next.At, wire.MaxChunkRows)) + newRows + 1
-	isProbe = s.chunks%probeInterval == 0
+	isProbe = s.chunks%probeInterval < 2 // the first also pays for the aftermath of the large chunk before it
 	s.chunks++
 	if !isProbe {
 		rows += s.oldRows

@@ -224,7 +224,7 @@ func slowLinkKeepsCopyRate(p *virtualPair) {
 		_, _ = p.x.queue.Enqueue(p.ctx, []jobs.Job{jobstest.Fresh(p.t, 1, 0)}, jobs.AckLocal)
 	})()
 	p.await("the copy has begun", func() bool { return p.y.store.Counts().Total() > 0 })
-	p.sleep(6 * roundTrip) // four chunks remain, and one measures the link
+	p.sleep(7 * roundTrip) // four chunks remain, and two measure the link
 	p.require(p.y.store.Counts().Cancelled == history, "y has %d of %d jobs", p.y.store.Counts().Cancelled, history)
 }
 
