@@ -12,7 +12,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
-func TestSettings_workersAreOmittedUnlessGivenOrSaved(t *testing.T) {
+func TestDeploy_workersAreOmittedUnlessGivenOrSaved(t *testing.T) {
 	tier.Long(t)
 	// The script prints WORKMANAGER_WORKERS during the worker test and afterwards.
 	const script = `
