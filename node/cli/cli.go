@@ -39,11 +39,14 @@ import (
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	command.Supervise()        // does not return if this process is the supervisor of a worker's programs
 	link.Serve(node.Version()) // does not return if this process serves a run on a remote host
+
 	ui := &term.Terminal{Stdin: stdin, Stdout: stdout, Stderr: term.WithoutSIGPIPE(stderr)}
+	stdoutError := ui.CheckStdout()
 	privateNode := run.NewPrivateNode(ui)
 	hangup := term.NewHangup()
 	ctx, done := hangup.Watch(ctx)
 	defer done()
+
 	normalizeEnvironment()
 	args = run.WithLinkName(args)
 	app := appFor(ui, privateNode, hangup, args)
@@ -51,14 +54,23 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	if hasLog(app, args) && ui.IsJSONLog(logFormat) {
 		ui.Log = slog.New(slog.NewJSONHandler(ui.Stderr, nil))
 	}
-	if problem := checkEnvironment(app.Commands); problem != "" && !term.WantsJSON(args) && !isCompletionRequest(args) {
-		ui.Say("%s; see 'workmanager help environment'", problem)
+	ui.HoldsWarnings = term.WantsJSON(args)
+	if problem := checkEnvironment(app.Commands); problem != "" && !isCompletionRequest(args) {
+		ui.Warn(problem + "; see 'workmanager help environment'")
 	}
+
 	reordered, err := reorderArgs(app, args)
+	if err == nil && !isCompletionRequest(args) {
+		err = checkGuardFlags(ui, app, reordered)
+	}
 	if err == nil {
 		err = app.RunContext(ctx, reordered)
 	}
+	if err == nil {
+		err = stdoutError()
+	}
 	privateNode.Close()
+
 	if err != nil && logFormat != "json" && term.Classify(ctx, err).Exit == term.ExitUsage {
 		ui.Log = nil // an invalid command line is not reported as a log entry
 	}
@@ -73,6 +85,12 @@ func hasLog(app *cli.App, args []string) bool {
 		}
 	}
 	return false
+}
+
+// isEndless reports whether a command runs until it is stopped.
+func isEndless(c *cli.Context) bool {
+	isServer := c.Command.Name == run.DashboardName || lookup(c.Command.Flags, "log-format") != unknownFlag
+	return isServer || c.Bool("follow") || c.IsSet("watch")
 }
 
 // appFor returns the app for a command line. Building all commands would slow a short run by 10%, so for a command
@@ -166,7 +184,7 @@ func newApp(ui *term.Terminal, commands ...*cli.Command) *cli.App {
 		OnUsageError:         onUsageError,
 	}
 	app.Action = cli.ShowAppHelp
-	configureCommands(app.Commands)
+	configureCommands(ui, app.Commands)
 	return app
 }
 
@@ -176,15 +194,22 @@ func isRunCommand(c *cli.Command) bool {
 	return c != nil && c.Name == run.Name && slices.ContainsFunc(c.Flags, hasInputFlag)
 }
 
-// configureCommands applies the shared settings to every command: usage errors, flag value types and
+// configureCommands applies the shared settings to every command: usage errors, warnings, flag value types and
 // environment variables. The "help" subcommand is removed, because it would shadow a file named help.
-func configureCommands(commands []*cli.Command) {
+func configureCommands(ui *term.Terminal, commands []*cli.Command) {
 	for _, c := range commands {
 		c.HideHelpCommand = true
 		if c.Name == "ls" {
 			c.Aliases = append(c.Aliases, "list")
 		}
 		c.OnUsageError = onUsageError
+		c.Before = func(c *cli.Context) error {
+			if isEndless(c) {
+				ui.ReleaseWarnings()
+			}
+			return nil
+		}
+
 		if term.IsClientCommand(c) {
 			c.Flags = append(c.Flags, term.CredentialFlags()...)
 		}
@@ -199,13 +224,14 @@ func configureCommands(commands []*cli.Command) {
 				term.SetEnvVariable(c.Flags[i])
 			}
 		}
+
 		if len(c.Subcommands) > 0 && c.Action == nil { // reorderArgs has rejected unknown subcommands
 			c.UsageText = "workmanager " + c.Name + " COMMAND [command options]"
 			c.Action = func(*cli.Context) error {
 				return term.Usagef("%s needs a command: %s", c.Name, strings.Join(namesOf(c.Subcommands), ", "))
 			}
 		}
-		configureCommands(c.Subcommands)
+		configureCommands(ui, c.Subcommands)
 		if !c.SkipFlagParsing {
 			c.Action = withUsageHint(c.Action)
 		}

@@ -8,6 +8,7 @@
 //
 //	cli.go          Main, and the list of commands
 //	args.go         reorders flags and arguments, and refuses empty and conflicting filters
+//	empty.go        the check for empty flags that would drop a guard
 //	environment.go  the variables of flags, and the check for unknown ones
 //	usage.go        usage errors; suggest.go proposes a command or flag for a mistyped one
 //	help.go         the help, and its groups of commands

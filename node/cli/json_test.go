@@ -106,47 +106,7 @@ func TestEveryCommandAsJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// By name: the rest of the line, and the exit code. A command that is not here
-	// fails the test.
-	lines := map[string]struct {
-		rest string
-		code int
-	}{
-		"node": {"--listen nowhere", term.ExitUsage}, "worker": {"--cores -1", term.ExitUsage}, // and above
-		"init": {"--out keys --node a=127.0.0.1 --node b=127.0.0.2", 0},
-		"run":  {"", term.ExitUsage},                                                                                                      // what follows "--" is the command
-		"runs": {"", 0}, "runs ls": {"", 0}, "runs rm": {"nosuch", term.ExitNotFound}, "dashboard": {"--listen " + addr, term.ExitFailed}, // a busy port
-		"enqueue": {"file file -n 5", 0}, "pull": {"--top 1", 0}, "results": {"", 0},
-		"queue": {"nothing", term.ExitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0}, "queue limit": {"--kind other --concurrency 1", 0},
-		"job": {"nothing", term.ExitUsage}, "job get": {id, 0}, "job wait": {id, 0}, "job cancel": {id, 0}, "job retry": {"--failed", 0}, "job receipt": {id, 0}, "job ls": {"", 0}, "job explain": {id, 0}, "job output": {id, term.ExitFailed}, "job input": {id, term.ExitFailed}, "job stderr": {id, term.ExitFailed}, "job logs": {id, term.ExitFailed}, // it is a chain
-		"job reschedule": {id, term.ExitFailed},
-
-		"status": {"", 0}, "verify": {id + " file", 0},
-		"fleet": {"nothing", term.ExitUsage}, "fleet ls": {"", 0}, "fleet explain": {"", 0}, "fleet drain": {"i-1", term.ExitNotFound}, "fleet terminate": {"i-1", term.ExitNotFound},
-		"fleet pause": {"", term.ExitNotFound}, "fleet resume": {"", term.ExitNotFound},
-		"quarantine": {"nothing", term.ExitUsage}, "quarantine ls": {"", 0}, "quarantine add": {"w9 --reason test", 0}, "quarantine lift": {"w9", 0},
-		"schedule": {"nothing", term.ExitUsage}, "schedule set": {"yearly --cron @yearly --kind k file", 0}, "schedule ls": {"", 0}, "schedule rm": {"yearly", 0},
-		"schedule run": {"nosuch", term.ExitNotFound},
-		"program":      {"nothing", term.ExitUsage}, "program ls": {"", 0}, "program add": {"x ./nosuch", term.ExitUsage}, "program rm": {"", term.ExitUsage},
-		"token": {"nothing", term.ExitUsage}, "token create": {"--keys keys --name x", 0}, "token ls": {"--keys keys", 0}, "token revoke": {"--keys keys nosuch", term.ExitNotFound},
-		"bench": {"nothing", term.ExitUsage}, "bench hash": {"--repetitions 1", 0}, "bench queue": {"--only waiting --waiting 1", 0}, "bench programs": {"--only backlog --scale 0.001", 0},
-		"bench small": {"--only batch --scale 0.001", 0},
-		"demo":        {"--jobs 19", term.ExitUsage}, "simulate": {"--runs 2 --steps 50", 0}, "simulate fleet": {"--drain-time 0s", term.ExitUsage},
-		"backup": {"--data-dir data --out copy", 0}, "backup verify": {"copy", 0}, "restore": {"copy --data-dir restored", 0},
-		"doctor": {"", 0}, "help": {"examples", 0}, "version": {"", 0},
-		"completion": {"nothing", term.ExitUsage}, "completion bash": {"", 0}, "completion zsh": {"", 0}, "completion fish": {"", 0}, "completion powershell": {"", 0},
-	}
-	order := []string{"init"} // makes what others need
-	walk(testApp().Commands, "", func(name string, c *cli.Command) {
-		if c.Hidden || c.SkipFlagParsing || name == "init" {
-			return
-		}
-		if _, known := lines[name]; !known {
-			t.Errorf("%s is not tried here with -o json", name)
-			return
-		}
-		order = append(order, name)
-	})
+	order, lines := commandLines(t, id, addr)
 	for _, name := range order {
 		line := lines[name]
 		out, errs, code := run(name + " " + line.rest)
@@ -180,4 +140,52 @@ func TestEveryCommandAsJSON(t *testing.T) {
 	} else if _, ok := document(out); !ok {
 		t.Errorf("verify --receipt printed %q", out)
 	}
+}
+
+// commandLine is what follows a command's name, and the exit code that it gives.
+type commandLine struct {
+	rest string
+	code int
+}
+
+// commandLines returns a line for each command, and an order in which they work. The node at addr must have the
+// directory "data", and the completed job id of "file". A command without a line fails the test.
+func commandLines(t *testing.T, id, addr string) (order []string, lines map[string]commandLine) {
+	lines = map[string]commandLine{
+		"node": {"--listen nowhere", term.ExitUsage}, "worker": {"--cores -1", term.ExitUsage}, // and above
+		"init": {"--out keys --node a=127.0.0.1 --node b=127.0.0.2", 0},
+		"run":  {"", term.ExitUsage},                                                                                                      // what follows "--" is the command
+		"runs": {"", 0}, "runs ls": {"", 0}, "runs rm": {"nosuch", term.ExitNotFound}, "dashboard": {"--listen " + addr, term.ExitFailed}, // a busy port
+		"enqueue": {"file file -n 5", 0}, "pull": {"--top 1", 0}, "results": {"", 0},
+		"queue": {"nothing", term.ExitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0}, "queue limit": {"--kind other --concurrency 1", 0},
+		"job": {"nothing", term.ExitUsage}, "job get": {id, 0}, "job wait": {id, 0}, "job cancel": {id, 0}, "job retry": {"--failed", 0}, "job receipt": {id, 0}, "job ls": {"", 0}, "job explain": {id, 0}, "job output": {id, term.ExitFailed}, "job input": {id, term.ExitFailed}, "job stderr": {id, term.ExitFailed}, "job logs": {id, term.ExitFailed}, // it is a chain
+		"job reschedule": {id, term.ExitFailed},
+
+		"status": {"", 0}, "verify": {id + " file", 0},
+		"fleet": {"nothing", term.ExitUsage}, "fleet ls": {"", 0}, "fleet explain": {"", 0}, "fleet drain": {"i-1", term.ExitNotFound}, "fleet terminate": {"i-1", term.ExitNotFound},
+		"fleet pause": {"", term.ExitNotFound}, "fleet resume": {"", term.ExitNotFound},
+		"quarantine": {"nothing", term.ExitUsage}, "quarantine ls": {"", 0}, "quarantine add": {"w9 --reason test", 0}, "quarantine lift": {"w9", 0},
+		"schedule": {"nothing", term.ExitUsage}, "schedule set": {"yearly --cron @yearly --kind k file", 0}, "schedule ls": {"", 0}, "schedule rm": {"yearly", 0},
+		"schedule run": {"nosuch", term.ExitNotFound},
+		"program":      {"nothing", term.ExitUsage}, "program ls": {"", 0}, "program add": {"x ./nosuch", term.ExitUsage}, "program rm": {"", term.ExitUsage},
+		"token": {"nothing", term.ExitUsage}, "token create": {"--keys keys --name x", 0}, "token ls": {"--keys keys", 0}, "token revoke": {"--keys keys nosuch", term.ExitNotFound},
+		"bench": {"nothing", term.ExitUsage}, "bench hash": {"--repetitions 1", 0}, "bench queue": {"--only waiting --waiting 1", 0}, "bench programs": {"--only backlog --scale 0.001", 0},
+		"bench small": {"--only batch --scale 0.001", 0},
+		"demo":        {"--jobs 19", term.ExitUsage}, "simulate": {"--runs 2 --steps 50", 0}, "simulate fleet": {"--drain-time 0s", term.ExitUsage},
+		"backup": {"--data-dir data --out copy", 0}, "backup verify": {"copy", 0}, "restore": {"copy --data-dir restored", 0},
+		"doctor": {"", 0}, "help": {"examples", 0}, "version": {"", 0},
+		"completion": {"nothing", term.ExitUsage}, "completion bash": {"", 0}, "completion zsh": {"", 0}, "completion fish": {"", 0}, "completion powershell": {"", 0},
+	}
+	order = []string{"init"} // makes what others need
+	walk(testApp().Commands, "", func(name string, c *cli.Command) {
+		if c.Hidden || c.SkipFlagParsing || name == "init" {
+			return
+		}
+		if _, known := lines[name]; !known {
+			t.Errorf("%s has no sample line", name)
+			return
+		}
+		order = append(order, name)
+	})
+	return order, lines
 }

@@ -58,6 +58,7 @@ func runInit(c *cli.Context, ui *term.Terminal) error {
 	if err != nil {
 		return err
 	}
+
 	if c.Bool("renew") {
 		renewed, err := keys.Renew(dir, hosts, ttl, time.Now())
 		if f := term.Format(c); f != term.FormatTable && err == nil {
@@ -79,6 +80,7 @@ func runInit(c *cli.Context, ui *term.Terminal) error {
 		}
 		return err
 	}
+
 	if len(hosts) == 0 {
 		return term.Usagef("--node NAME=HOST is required, once for each node")
 	}
@@ -89,9 +91,19 @@ func runInit(c *cli.Context, ui *term.Terminal) error {
 	if err != nil {
 		return err
 	}
-	if f := term.Format(c); f != term.FormatTable {
-		return term.PrintJSON(ui.Stdout, f, made)
+
+	if err := printKeys(ui, term.Format(c), dir, hosts, made); err != nil {
+		return lostTokenError(err, "delete the new keys in "+term.ShellLine(dir)+", and repeat the command")
 	}
+	return nil
+}
+
+// printKeys prints the new tokens, and how to use the keys in dir.
+func printKeys(ui *term.Terminal, format, dir string, hosts []keys.Host, made keys.Made) error {
+	if format != term.FormatTable {
+		return term.PrintJSON(ui.Stdout, format, made)
+	}
+
 	fmt.Fprintf(ui.Stdout, "CA certificate: %s, %s\n", filepath.Join(dir, keys.CAFile), made.Fingerprint)
 	fmt.Fprintf(ui.Stdout, "CA key (signs new certificates; keep it off the nodes): %s\n\n", filepath.Join(dir, keys.CAKeyFile))
 	for _, h := range hosts {
@@ -103,7 +115,9 @@ func runInit(c *cli.Context, ui *term.Terminal) error {
 	fmt.Fprintf(ui.Stdout, "\nTo use the command line from this machine:\n  set -a; . %s; set +a; workmanager status\n", filepath.Join(dir, keys.EnvFile))
 	fmt.Fprintf(ui.Stdout, "\nTokens (shown only once):\n")
 	for _, role := range keys.InitRoles {
-		fmt.Fprintf(ui.Stdout, "  %-8s %s\n", role, made.Tokens[role])
+		if _, err := fmt.Fprintf(ui.Stdout, "  %-8s %s\n", role, made.Tokens[role]); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package machine
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"strings"
@@ -94,21 +95,34 @@ func tokenCreate(c *cli.Context, ui *term.Terminal) error {
 	if role := c.Generic("role").(*term.Choice).Value; len(kinds) > 0 && role != keys.Client {
 		return term.Usagef("--serves needs --role %s, not --role %s", keys.Client, role)
 	}
+
 	t, text, err := keys.CreateToken(dir, c.Generic("role").(*term.Choice).Value, c.String("name"), c.Duration("ttl"), time.Now(), keys.ForWorker(c.String("worker")), keys.Serving(kinds))
 	if err != nil {
 		return err
 	}
-	switch f := term.Format(c); f {
+	if err := printToken(ui.Stdout, term.Format(c), t, text); err != nil {
+		return lostTokenError(err, "remove it with "+term.ShellLine("workmanager", "token", "revoke", "--keys", dir, t.ID))
+	}
+	return nil
+}
+
+// lostTokenError is the error for a token that is stored, but whose secret could not be printed.
+func lostTokenError(err error, hint string) error {
+	return &term.Failure{Exit: term.ExitFailed, Code: "failed", Err: fmt.Errorf("cannot print a new token: %w", err), Hint: hint}
+}
+
+func printToken(stdout io.Writer, format string, t keys.Token, text string) error {
+	switch format {
 	case term.FormatJSON, term.FormatJSONL:
-		return term.PrintJSON(ui.Stdout, f, struct {
+		return term.PrintJSON(stdout, format, struct {
 			keys.Token
 			Text string `json:"token"`
 		}{t, text})
 	case term.FormatTable:
-		return term.PrintTable(ui.Stdout, []string{"ID", "ROLE", "NAME", "TOKEN"}, [][]any{{t.ID, t.Role, t.Name, text}})
+		return term.PrintTable(stdout, []string{"ID", "ROLE", "NAME", "TOKEN"}, [][]any{{t.ID, t.Role, t.Name, text}})
 	}
-	fmt.Fprintln(ui.Stdout, text)
-	return nil
+	_, err := fmt.Fprintln(stdout, text)
+	return err
 }
 
 func tokenList(c *cli.Context, ui *term.Terminal) error {

@@ -45,6 +45,8 @@ func serveDashboard(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode)
 	if err != nil {
 		return &term.Failure{Exit: term.ExitFailed, Code: "failed", Err: err, Hint: "without --listen, 'workmanager dashboard' picks a free port"}
 	}
+
+	ui.UncheckStdout()
 	defer term.CatchSIGPIPE()() // "dashboard | head -1" keeps serving
 	if term.Format(c) == term.FormatTable {
 		ui.Say("open the URL in a browser; each URL works once. Ctrl-C stops the dashboard, not your runs")

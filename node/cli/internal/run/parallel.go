@@ -99,6 +99,8 @@ func parallelAction(c *cli.Context, ui *term.Terminal, hangup *term.Hangup) erro
 }
 
 func runParallel(c *cli.Context, ui *term.Terminal, hangup *term.Hangup, opts *parallel.Options) (code int, _ error) {
+	ui.UncheckStdout() // jobs may inherit the file
+
 	switch {
 	case opts.Info != "":
 		return parallelInfo(c, ui, opts)

@@ -109,6 +109,9 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 		defer view.Stop() //nolint:errcheck // no names are printed
 		return run.Explain(c.Context, cfg, ui.Stdout)
 	}
+
+	ui.UncheckStdout() // the runner is faster if it sees a regular file
+
 	var cl *client.Client // nil in a local run
 	if cfg.Node != "" {
 		if cl, err = programClient(c); err != nil {

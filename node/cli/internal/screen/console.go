@@ -185,7 +185,7 @@ func (c *Console) SafeStdout() io.Writer {
 	switch {
 	case IsTerminal(c.Stdout) && IsTerminal(c.Stderr):
 		return terminalWriter{c, c.Stdout}
-	case c.isLive && isPipe(c.Stdout):
+	case c.isLive && IsPipe(c.Stdout):
 		return pipedStdout{c}
 	}
 	return c.Stdout
@@ -247,7 +247,8 @@ func Width(w io.Writer) int {
 	return 100
 }
 
-func isPipe(w io.Writer) bool {
+// IsPipe reports whether w is a pipe or a socket.
+func IsPipe(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {
 		return false

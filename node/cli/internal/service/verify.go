@@ -129,6 +129,10 @@ func verify(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 func buildClaim(c *cli.Context, ui *term.Terminal, private PrivateNode) (*claim, error) {
 	cl := &claim{id: c.String("job")}
 	args := c.Args().Slice()
+	if i := slices.Index(args, ""); i >= 0 {
+		return nil, term.Usagef("argument %d is empty, so its check would be skipped; give a job ID or a file", i+1)
+	}
+
 	iterations, value, sample := c.Generic("iterations").(*term.IterationsValue).N, c.String("value"), c.Int("sample")
 	hasReceipt := c.String("receipt") != ""
 	if cl.id == "" && (len(args) == 2 || len(args) == 1 && !hasReceipt && isID(args[0])) {
@@ -146,6 +150,7 @@ func buildClaim(c *cli.Context, ui *term.Terminal, private PrivateNode) (*claim,
 	case c.IsSet("sample") && (sample < 1 || cl.id == ""):
 		return nil, term.Usagef("--sample K needs a job ID, and K must be at least 1")
 	}
+
 	if len(args) == 1 {
 		cl.file = args[0]
 	}
@@ -160,6 +165,7 @@ func buildClaim(c *cli.Context, ui *term.Terminal, private PrivateNode) (*claim,
 		cl.receipt, cl.v1Known = r, true
 		cl.checkpoints = []jobs.Progress{{Done: 1, Value: r.V1}, {Done: r.Iterations, Value: r.Value}}
 	}
+
 	switch {
 	case cl.id != "":
 		if err := fetchClaim(c, ui, private, cl); err != nil {
@@ -179,6 +185,7 @@ func buildClaim(c *cli.Context, ui *term.Terminal, private PrivateNode) (*claim,
 		}
 		cl.checkpoints = []jobs.Progress{{Done: 1}, {Done: n, Value: v}}
 	}
+
 	for i := range len(cl.checkpoints) - 1 {
 		cl.segments = append(cl.segments, i)
 	}

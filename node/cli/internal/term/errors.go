@@ -110,27 +110,42 @@ func classifyByType(ctx context.Context, err error) *Failure {
 	return f
 }
 
-// Report prints err and returns the exit code.
+// jsonReport is what a command with JSON output prints on stderr when it ends.
+type jsonReport struct {
+	Error    *jsonError `json:"error,omitempty"`
+	Warnings []string   `json:"warnings,omitempty"`
+}
+
+type jsonError struct {
+	Code    string `json:"code"`
+	Message string `json:"message"`
+	Hint    string `json:"hint,omitempty"`
+}
+
+// reportJSON prints e and the held warnings, if there are any.
+func (t *Terminal) reportJSON(e *jsonError) {
+	if e != nil || len(t.warnings) > 0 {
+		_ = json.NewEncoder(t.Stderr).Encode(jsonReport{e, t.warnings}) // stderr's errors cannot be reported
+	}
+}
+
+// Report prints err and the held warnings, and returns the exit code.
 func (t *Terminal) Report(ctx context.Context, err error, asJSON bool) int {
 	if err == nil {
+		t.reportJSON(nil)
 		return ExitDone
 	}
+
 	f := Classify(ctx, err)
 	if f.IsPrinted {
+		t.reportJSON(nil)
 		return f.Exit
 	}
 	if asJSON {
-		type body struct {
-			Code    string `json:"code"`
-			Message string `json:"message"`
-			Hint    string `json:"hint,omitempty"`
-		}
-		text, jerr := json.Marshal(map[string]body{"error": {f.Code, f.Err.Error(), f.Hint}})
-		if jerr == nil {
-			fmt.Fprintf(t.Stderr, "%s\n", text)
-			return f.Exit
-		}
+		t.reportJSON(&jsonError{f.Code, f.Err.Error(), f.Hint})
+		return f.Exit
 	}
+
 	if t.Log != nil {
 		attrs := []any{"err", f.Err.Error(), "code", f.Code}
 		if f.Hint != "" {

@@ -19,6 +19,10 @@ type Terminal struct {
 	Stderr io.Writer
 	Log    *slog.Logger  // if not nil, stderr is a JSON log, and Say and Report write through Log
 	meter  *screen.Meter // nil unless a meter is shown
+
+	// HoldsWarnings makes Warn leave its warnings to Report, so that an error remains one JSON document.
+	HoldsWarnings bool
+	warnings      []string
 }
 
 // Action returns an action that calls f with t.
@@ -46,6 +50,27 @@ func (t *Terminal) Say(format string, args ...any) {
 		return
 	}
 	fmt.Fprintln(t.Stderr, line)
+}
+
+// Warn warns of a mistake in the command line or the environment.
+func (t *Terminal) Warn(message string) {
+	switch {
+	case t.HoldsWarnings:
+		t.warnings = append(t.warnings, message)
+	case t.Log != nil:
+		t.Log.Warn(message)
+	default:
+		t.Say("warning: %s", message)
+	}
+}
+
+// ReleaseWarnings prints the held warnings now.
+func (t *Terminal) ReleaseWarnings() {
+	t.HoldsWarnings = false
+	for _, message := range t.warnings {
+		t.Warn(message)
+	}
+	t.warnings = nil
 }
 
 func (t *Terminal) ScreenConfig(c *cli.Context) screen.Config {
