@@ -31,6 +31,43 @@ usage_error() {
 	exit 2
 }
 
+# parse_flags ARGS... calls the script's set_flag FLAG [VALUE] for each flag. The script lists its
+# flags in $switches and $value_flags.
+#
+# A flag is never a value: in "--state $EMPTY --dry-run" it would be lost. An empty value counts as
+# omitted, since callers pass optional variables; set_flag refuses it or warns where that is unsafe.
+parse_flags() {
+	while [ $# -gt 0 ]; do
+		flag=$1
+		shift
+		case $flag in
+		--*=*) # --flag=value is --flag value
+			set -- "${flag#*=}" "$@"
+			flag=${flag%%=*}
+			;;
+		esac
+
+		if is_among "$flag" '-h --help'; then
+			usage
+			exit 0
+		elif is_among "$flag" "$switches"; then
+			set_flag "$flag"
+			continue
+		fi
+
+		is_among "$flag" "$value_flags" || usage_error "unknown flag $flag"
+		[ $# -gt 0 ] || usage_error "$flag needs a value"
+		! is_among "${1%%=*}" "-h --help $switches $value_flags" || usage_error "$flag needs a value, but is followed by the flag ${1%%=*}"
+		set_flag "$flag" "$1"
+		shift
+	done
+}
+
+# need_value FLAG VALUE [HINT] refuses a value that is empty, or has only blanks and commas.
+need_value() {
+	case $2 in *[![:space:],]*) ;; *) usage_error "$1 needs a value${3:+; $3}" ;; esac
+}
+
 # begin creates the temporary folder, which is deleted on exit.
 begin() {
 	umask 077
@@ -298,6 +335,12 @@ profile_of() {
 
 # is_valid VALUE REGEXP reports whether a value is empty, or matches as a whole.
 is_valid() { [ -z "$1" ] || printf '%s' "$1" | tr '\n' ' ' | grep -Eqx "($2)"; }
+
+# is_among WORD LIST reports whether the list has the word.
+is_among() {
+	for word in $2; do [ "$word" != "$1" ] || return 0; done
+	return 1
+}
 
 # words_not_in LIST WORDS prints the words that the list lacks.
 words_not_in() {

@@ -82,32 +82,22 @@ main() {
 read_flags() {
 	state=${WORKMANAGER_STATE:-$HOME/.workmanager/prod}
 	dry_run='' yes='' given_state=''
-	while [ $# -gt 0 ]; do
-		flag=$1
-		shift
-		case $flag in
-		--*=*)
-			set -- "${flag#*=}" "$@"
-			flag=${flag%%=*}
-			;;
-		esac
-		case $flag in
-		--dry-run) dry_run=yes && continue ;;
-		--yes | -y) yes=yes && continue ;;
-		-h | --help)
-			usage
-			exit 0
-			;;
-		--state | --cluster | --region) [ $# -gt 0 ] || usage_error "$flag needs a value" ;;
-		*) usage_error "unknown flag $flag" ;;
-		esac
-		case $flag in
-		--state) state=$1 given_state=yes ;;
-		--cluster) cluster=$1 ;;
-		--region) region=$1 ;;
-		esac
-		shift
-	done
+	switches='--dry-run --yes -y'
+	value_flags='--state --cluster --region'
+	parse_flags "$@"
+}
+
+set_flag() {
+	case $1 in
+	--dry-run) dry_run=yes ;;
+	--yes | -y) yes=yes ;;
+	--state) state=$2 given_state=yes ;;
+	--cluster)
+		need_value "$@" # an empty one would mean the deployment of the state folder
+		cluster=$2
+		;;
+	--region) region=$2 ;;
+	esac
 }
 
 confirm() {

@@ -36,7 +36,8 @@ usage: scripts/setup.sh [flags]
   --spot, --no-spot       Spot instances first, or none
   --budget-per-day N      stop launching workers at N dollars a day
   --volume-gib N          size of a new node's encrypted volume; default 16, or its peer's if larger
-  --kms-key ARN           the account's own key for volume encryption; nodes get permission to use it
+  --kms-key ARN           the account's default key for EBS encryption, if it is customer managed. This
+                          only grants the nodes its use; it does not choose the key of any volume
   --instance-profile NAME existing instance profile for the nodes; setup creates no role for them
   --binaries FOLDER       prebuilt workmanager-linux-amd64 and -arm64, and workmanager for this
                           machine; default: built here with go
@@ -62,59 +63,58 @@ read_flags() {
 	dry_run='' yes='' allow='' ssh_cidr='' own='' keep_ssh='' node_type='' node_workers='' types='' max_workers='' spot=''
 	budget='' volume='' kms_key='' given_profile='' binaries='' smoke_worker='' opened='' ami='' max_input=''
 	fleet_runs='' packages='' egress='' worker_profile='' given_settings='' own_subnets=''
-	while [ $# -gt 0 ]; do
-		flag=$1
-		shift
-		case $flag in
-		--*=*) # --flag=value is --flag value
-			set -- "${flag#*=}" "$@"
-			flag=${flag%%=*}
-			;;
-		esac
-		case $flag in
-		--dry-run) dry_run=yes && continue ;;
-		--yes | -y) yes=yes && continue ;;
-		--keep-ssh) keep_ssh=yes && continue ;;
-		--spot) spot=yes && continue ;;
-		--no-spot) spot=none && continue ;;
-		--smoke-worker) smoke_worker=yes && continue ;;
-		--no-smoke-worker) smoke_worker=no && continue ;;
-		-h | --help)
-			usage
-			exit 0
-			;;
-		--region | --state | --cluster | --allow-cidr | --ssh-cidr | --node-type | --node-workers | --types | --ami | --max-input-bytes | --max-workers | --budget-per-day | --volume-gib | --kms-key | --instance-profile | --binaries) ;;
-		--fleet-runs | --worker-packages | --worker-egress | --worker-profile | --set) ;;
-		--subnets) [ -n "${1:-}" ] || usage_error "$flag needs a value" ;; # an empty one would mean the default VPC
-		*) usage_error "unknown flag $flag" ;;
-		esac
-		[ $# -gt 0 ] || usage_error "$flag needs a value"
-		case $flag in
-		--region) region=$1 ;;
-		--state) state=$1 ;;
-		--cluster) cluster=$1 ;;
-		--subnets) own_subnets=$1 ;;
-		--allow-cidr) allow="$allow $1" ;;
-		--ssh-cidr) ssh_cidr=$1 ;;
-		--node-type) node_type=$1 ;;
-		--node-workers) node_workers=$1 ;;
-		--types) types=$1 ;;
-		--ami) ami=$1 ;;
-		--max-input-bytes) max_input=$1 ;;
-		--max-workers) max_workers=$1 ;;
-		--budget-per-day) budget=$1 ;;
-		--volume-gib) volume=$1 ;;
-		--kms-key) kms_key=$1 ;;
-		--instance-profile) given_profile=$1 ;;
-		--binaries) binaries=$1 ;;
-		--fleet-runs) fleet_runs=$1 ;;
-		--worker-packages) packages=$1 ;;
-		--worker-egress) egress=$1 ;;
-		--worker-profile) worker_profile=$1 ;;
-		--set) add_setting "$1" ;;
-		esac
-		shift
-	done
+	switches='--dry-run --yes -y --keep-ssh --spot --no-spot --smoke-worker --no-smoke-worker'
+	value_flags='--region --state --cluster --subnets --allow-cidr --ssh-cidr --node-type --node-workers --types --ami
+		--max-input-bytes --max-workers --budget-per-day --volume-gib --kms-key --instance-profile --binaries
+		--fleet-runs --worker-packages --worker-egress --worker-profile --set'
+	parse_flags "$@"
+	[ -z "$allow" ] || need_value --allow-cidr "$allow" '--allow-cidr none closes the API'
+}
+
+# check_empty FLAG VALUE refuses a blank value. It refuses an empty one, or warns, if omitting the flag is unsafe.
+check_empty() {
+	case $1=$2 in
+	--allow-cidr=*) ;; # read_flags checks all ranges together
+	--subnets=) need_value "$@" ;; # it would mean the default VPC
+	--budget-per-day= | --max-workers= | --kms-key= | --instance-profile= | --cluster=)
+		note "warning: $1 is empty, so it is treated as omitted" ;;
+	*=?*) need_value "$@" ;;
+	esac
+}
+
+set_flag() {
+	[ $# = 1 ] || check_empty "$@"
+	case $1 in
+	--dry-run) dry_run=yes ;;
+	--yes | -y) yes=yes ;;
+	--keep-ssh) keep_ssh=yes ;;
+	--spot) spot=yes ;;
+	--no-spot) spot=none ;;
+	--smoke-worker) smoke_worker=yes ;;
+	--no-smoke-worker) smoke_worker=no ;;
+	--region) region=$2 ;;
+	--state) state=$2 ;;
+	--cluster) cluster=$2 ;;
+	--subnets) own_subnets=$2 ;;
+	--allow-cidr) allow="$allow $2" ;;
+	--ssh-cidr) ssh_cidr=$2 ;;
+	--node-type) node_type=$2 ;;
+	--node-workers) node_workers=$2 ;;
+	--types) types=$2 ;;
+	--ami) ami=$2 ;;
+	--max-input-bytes) max_input=$2 ;;
+	--max-workers) max_workers=$2 ;;
+	--budget-per-day) budget=$2 ;;
+	--volume-gib) volume=$2 ;;
+	--kms-key) kms_key=$2 ;;
+	--instance-profile) given_profile=$2 ;;
+	--binaries) binaries=$2 ;;
+	--fleet-runs) fleet_runs=$2 ;;
+	--worker-packages) packages=$2 ;;
+	--worker-egress) egress=$2 ;;
+	--worker-profile) worker_profile=$2 ;;
+	--set) add_setting "$2" ;;
+	esac
 }
 
 # settle_flags fills in omitted flags from the saved settings or the defaults.
