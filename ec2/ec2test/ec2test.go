@@ -274,6 +274,7 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 		i.Zone, i.LaunchedAt, i.RunningAt = zone, now, now.Add(e.o.Boot)
 		if fault != nil && fault.Fails {
 			i.EndedAt, i.Reason = now.Add(time.Second), fault.Text
+			i.RunningAt = i.RunningAt.Add(time.Second) // it never runs
 		}
 		e.list, e.byID[i.ID] = append(e.list, &i), &i
 		if l.Token != "" {

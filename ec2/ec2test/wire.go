@@ -171,8 +171,8 @@ func toWireInstance(s listedInstance) wireInstance {
 	if s.Public && !s.state.Dead() {
 		w.Public = s.Address
 	}
-	if code, text, ok := strings.Cut(s.Reason, ": "); ok && s.state.Dead() {
-		w.Reason = &wireReason{code, text}
+	if code, _, ok := strings.Cut(s.Reason, ": "); ok && s.state.Dead() {
+		w.Reason = &wireReason{code, s.Reason} // EC2's message repeats the code
 	}
 	for k, v := range s.Tags {
 		w.Tags = append(w.Tags, wireTag{k, v})

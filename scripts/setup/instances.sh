@@ -62,15 +62,15 @@ ensure_key_pair() {
 }
 
 # look_at_nodes notes the nodes: name, ID, state, private and public address,
-# subnet, number of the deployment, type, instance profile. Terminated instances are kept only
-# for that number.
+# subnet, number of the deployment, type, instance profile, reason for the state. Terminated instances
+# are kept only in $tmp/all.
 look_at_nodes() {
 	call ec2 describe-instances --filters "$(ours)" Name=tag:workmanager:role,Values=node \
-		--query "Reservations[].Instances[].[Tags[?Key=='workmanager:node']|[0].Value,InstanceId,State.Name,PrivateIpAddress,PublicIpAddress,SubnetId,Tags[?Key=='workmanager:deployment']|[0].Value,InstanceType,IamInstanceProfile.Arn]" >"$tmp/all" || return 1
+		--query "Reservations[].Instances[].[Tags[?Key=='workmanager:node']|[0].Value,InstanceId,State.Name,PrivateIpAddress,PublicIpAddress,SubnetId,Tags[?Key=='workmanager:deployment']|[0].Value,InstanceType,IamInstanceProfile.Arn,StateReason.Message]" >"$tmp/all" || return 1
 	awk '$3 != "terminated" && $3 != "shutting-down"' "$tmp/all" >"$tmp/nodes"
 }
 
-# node_columns names the columns that look_at_nodes writes.
+# node_columns names the columns that look_at_nodes writes, except the reason, which has blanks.
 node_columns='name id state private_ip public_ip subnet number type profile'
 
 # node_field NODE COLUMN prints a value of a node's instance, or nothing if it has no instance.
@@ -131,6 +131,7 @@ replaced_nodes() {
 
 ensure_nodes() {
 	verification_tries=0
+	node_ids='' # the instances that this run waits for
 	look_at_nodes || failed 'cannot list the nodes'
 	save replaced "$(replaced_nodes)"
 	for node in a b; do # no node is billed unless both are permitted
@@ -150,6 +151,7 @@ ensure_nodes() {
 			;;
 		*) found "node $node $(node_field "$node" id) exists" ;;
 		esac
+		node_ids="$node_ids $(node_field "$node" id)"
 	done
 	looks=0
 	while :; do
@@ -162,13 +164,28 @@ ensure_nodes() {
 		[ -z "$ready" ] || break
 		looks=$((looks + 1))
 		: >"$tmp/err"
-		[ "$looks" -lt "$patience" ] || failed "the nodes are not running: $(tr '\t\n' ' ,' <"$tmp/nodes")"
+		check_not_terminated
+		[ "$looks" -lt "$patience" ] || failed "the nodes are not running: $(tr '\t\n' ' ,' <"$tmp/nodes" | grep . || say 'EC2 lists neither')"
 		wait_for 'both instances to run'
 	done
 	for node in a b; do
 		found "node $node $(node_field "$node" id) is running, $(node_field "$node" private_ip), $(node_field "$node" public_ip)"
 		release_spare_addresses "$node"
 	done
+}
+
+# check_not_terminated fails with EC2's reason if one of $node_ids has ended. EC2 accepts a launch
+# before it creates the volume, and also lists the terminated instances of earlier runs.
+check_not_terminated() {
+	cut -f 1-3,10 "$tmp/all" >"$tmp/reasons"
+	while read -r name id its_state reason; do
+		is_among "$id" "$node_ids" || continue
+		case $its_state:$reason in terminated:* | shutting-down:Client.* | shutting-down:Server.*) ;; *) continue ;; esac
+		case $reason in Client.InternalError* | Client.InvalidKMSKey*)
+			reason="${reason%.}. If the account encrypts volumes with its own key, check that the key is enabled, grant these credentials scripts/deploy/kms.json, and pass --kms-key ARN" ;;
+		esac
+		failed "EC2 terminated node $name $id: $reason"
+	done <"$tmp/reasons"
 }
 
 # run_instance NODE NUMBER ARGS... has the arguments of a node's launch and of its dry run.
@@ -253,5 +270,7 @@ launch() {
 		esac
 		[ "$tries" -lt 50 ] || failed "cannot launch node $1"
 	done
-	found "node $1 ${id%%[!a-z0-9-]*} launched"
+	id=${id%%[!a-z0-9-]*}
+	node_ids="$node_ids $id"
+	found "node $1 $id launched"
 }

@@ -151,3 +151,25 @@ func TestDeploy_shortage(t *testing.T) {
 		t.Errorf("left: %v", left)
 	}
 }
+
+// The second run must report its own instance, although EC2 still lists that of the first.
+func TestDeploy_terminatedNodeFailsSetupWithReason(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const noKey, noVolume = "Client.InternalError: Client error on launch", "Client.VolumeLimitExceeded: Volume limit exceeded"
+	d := newDeployer(t, "us-east-1")
+	d.account.fault = func(c ec2test.Call) *ec2test.Fault {
+		switch {
+		case strings.HasSuffix(c.Token, "-node-b-1"):
+			return &ec2test.Fault{Fails: true, Text: noKey}
+		case strings.HasSuffix(c.Token, "-node-b-2"):
+			return &ec2test.Fault{Fails: true, Text: noVolume}
+		}
+		return nil
+	}
+
+	for _, want := range []string{noKey + ". If the account encrypts volumes", noVolume + "\n"} {
+		r := d.run(t, d.place("one"), "setup.sh", "--yes", "--ssh-cidr=203.0.113.7/32")
+		wantRun(t, r, 1, "EC2 terminated node b i-", want, "to resume")
+	}
+}
