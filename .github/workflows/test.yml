@@ -52,3 +52,25 @@ jobs:
         run: scripts/check
       - if: github.event_name == 'schedule'
         run: scripts/check --long
+
+  # The default nodes on AWS are arm64. Tests that need a tool which the image lacks are skipped.
+  arm64:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 90
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+    defaults:
+      run:
+        shell: bash
+    env:
+      CGO_ENABLED: 0
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - name: go test ./...
+        run: go test -json -timeout 40m ./... | go run ./scripts/testlog
