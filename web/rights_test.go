@@ -220,6 +220,7 @@ func (c *closed) as(t testing.TB, token, folder string, cookie ...string) func(m
 		if err != nil {
 			t.Fatal(err)
 		}
+		cfg.ServerName = "a.node.workmanager.internal"
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil } // whatever is asked for
 	}
 	h := &http.Client{

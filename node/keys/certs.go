@@ -21,6 +21,9 @@ const peerDomain = ".node.workmanager.internal"
 // address: one of the names in its certificate.
 func peerHost(node string) string { return strings.ToLower(node) + peerDomain }
 
+// isPeerHost reports whether a server name (SNI) is one that a node requests of its peer.
+func isPeerHost(name string) bool { return strings.HasSuffix(strings.ToLower(name), peerDomain) }
+
 // IsNodeCertificate reports whether c has the name by which a peer verifies a node.
 func IsNodeCertificate(c *x509.Certificate) bool {
 	return c.VerifyHostname(peerHost(c.Subject.CommonName)) == nil
@@ -116,7 +119,7 @@ func (k *Keys) loadAPI() error {
 // isNodeServerName reports whether the peer or a worker may request this server name, and would then expect a
 // certificate from the pair's CA.
 func (id *identity) isNodeServerName(name string) bool {
-	if net.ParseIP(name) != nil || strings.HasSuffix(strings.ToLower(name), peerDomain) {
+	if net.ParseIP(name) != nil || isPeerHost(name) {
 		return true
 	}
 	return id.cert.Leaf.VerifyHostname(name) == nil

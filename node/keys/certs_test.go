@@ -265,6 +265,38 @@ func TestServer_choosesCertificateByServerName(t *testing.T) {
 	}
 }
 
+func TestServer_asksOnlyPeersForACertificate(t *testing.T) {
+	dir, _ := cluster(t)
+	a, _ := open(t, filepath.Join(dir, "a"), &testNow)
+	b, _ := open(t, filepath.Join(dir, "b"), &testNow)
+
+	for name, want := range map[string]bool{
+		"a.node.workmanager.internal": true, // what every release sends
+		"A.Node.Workmanager.Internal": true,
+		"127.0.0.1":                   false,
+		"localhost":                   false,
+		"a.example":                   false,
+	} {
+		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+			asked := false
+			cfg := &tls.Config{ServerName: name, RootCAs: a.tls.Load().roots, Time: a.now, MaxVersion: version}
+			cfg.NextProtos = []string{"h2", "http/1.1"}
+			cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+				asked = true
+				return b.tls.Load().cert, nil
+			}
+
+			state, err := handshake(t, a, func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, cfg) })
+			if err != nil || state.NegotiatedProtocol != "http/1.1" {
+				t.Fatalf("%s, %s: protocol %q, error %v", name, tls.VersionName(version), state.NegotiatedProtocol, err)
+			}
+			if isPeer := len(state.VerifiedChains) > 0; asked != want || isPeer != want {
+				t.Errorf("%s, %s: asked %t and verified %t, want %t", name, tls.VersionName(version), asked, isPeer, want)
+			}
+		}
+	}
+}
+
 // certbot writes new files, and then replaces one symbolic link after the other.
 func TestReload_renewsTheAPICertificate(t *testing.T) {
 	dir, _ := cluster(t)

@@ -369,8 +369,8 @@ var ciphers = []uint16{
 }
 
 // Server returns the listener's settings. A client certificate is optional, but must come from the pair's
-// authority. Callers that get the API certificate are not asked for one. Sessions are not resumed, so that
-// every connection's certificate is verified.
+// authority. Only callers that request a name in peerDomain are asked for one, since a browser would prompt
+// its user. Sessions are not resumed, so that every connection's certificate is verified.
 func (k *Keys) Server() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
@@ -385,8 +385,10 @@ func (k *Keys) Server() *tls.Config {
 				return cfg, nil
 			}
 			cfg.Certificates = []tls.Certificate{*id.cert}
-			cfg.ClientCAs = id.roots
-			cfg.ClientAuth = tls.VerifyClientCertIfGiven
+			if isPeerHost(hello.ServerName) {
+				cfg.ClientCAs = id.roots
+				cfg.ClientAuth = tls.VerifyClientCertIfGiven
+			}
 			return cfg, nil
 		},
 	}

@@ -370,6 +370,7 @@ func TestTLS(t *testing.T) {
 	client := func(min, max uint16, cert *Keys) (string, error) {
 		cfg := &tls.Config{RootCAs: a.tls.Load().roots, MinVersion: min, MaxVersion: max, ServerName: "127.0.0.1", Time: func() time.Time { return testNow }}
 		if cert != nil {
+			cfg.ServerName = peerHost("a")
 			cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert.tls.Load().cert, nil } // whatever is asked for
 		}
 		c, err := tls.Dial("tcp", l.Addr().String(), cfg)
