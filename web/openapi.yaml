@@ -2826,7 +2826,8 @@ paths:
         shutdown. The credential is valid for the name of the instance, at both nodes, for a
         quarter of an hour. The response is 503 for a cause that may pass, such as an instance
         that EC2 does not list yet. Nodes without such a fleet, or that require no credentials,
-        do not have this route.
+        do not have this route. If EC2 denies the node permission to read the shutdown behaviour,
+        only that check is skipped.
       requestBody:
         required: true
         description: At most 4 KiB.

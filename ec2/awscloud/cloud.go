@@ -362,9 +362,12 @@ func (c *Cloud) SpotPrices(ctx context.Context, names []string, subnets []ec2.Su
 	return out, nil
 }
 
+// ErrAttributeDenied means that the caller's policy does not allow reading an instance's shutdown behaviour.
+var ErrAttributeDenied = errors.New("permission denied")
+
 // ShutdownTerminates reports whether a power-off terminates the instance. For a Spot worker it always does, because the
 // instance of a one-time request cannot stop. The shutdown attribute of a Spot instance is ignored, since AWS does not
-// document that value for Spot.
+// document that value for Spot. The error is ErrAttributeDenied only for an instance that EC2 lists.
 func (c *Cloud) ShutdownTerminates(ctx context.Context, id string) (bool, error) {
 	terminates, attributeErr := c.readShutdownBehavior(ctx, id)
 	if terminates {
@@ -387,6 +390,10 @@ func (c *Cloud) readShutdownBehavior(ctx context.Context, id string) (bool, erro
 	out, err := c.client.DescribeInstanceAttribute(ctx, &awsec2.DescribeInstanceAttributeInput{
 		InstanceId: aws.String(id), Attribute: types.InstanceAttributeNameInstanceInitiatedShutdownBehavior,
 	})
+	var apiErr apiError
+	if errors.As(err, &apiErr) && apiErr.ErrorCode() == "UnauthorizedOperation" {
+		err = fmt.Errorf("%w: %w", ErrAttributeDenied, err)
+	}
 	if err != nil {
 		return false, fmt.Errorf("read the shutdown behaviour of instance %s: %w", id, err)
 	}

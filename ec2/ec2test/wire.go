@@ -325,6 +325,9 @@ func (e *EC2) handleTerminate(form url.Values) (any, *failure) {
 func (e *EC2) handleAttribute(form url.Values) (any, *failure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if _, fail := e.beginCall(Call{Action: "DescribeInstanceAttribute"}); fail != nil {
+		return nil, fail
+	}
 	i := e.byID[form.Get("InstanceId")]
 	if i == nil {
 		return nil, newFailure(400, "InvalidInstanceID.NotFound", "The instance ID '%s' does not exist", form.Get("InstanceId"))

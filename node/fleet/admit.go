@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -9,14 +10,14 @@ import (
 	"time"
 
 	"workmanager/ec2"
+	"workmanager/ec2/awscloud"
 	"workmanager/jobs"
 	"workmanager/node/keys"
 	"workmanager/web"
 )
 
 const (
-	// maxAdmitted bounds admission.verified, the cache of instances known to terminate on shutdown. The bound is
-	// larger than any fleet.
+	// maxAdmitted bounds admission.admitted. The bound is larger than any fleet.
 	maxAdmitted = 4 * ec2.MaxWorkers
 	// admitTimeout bounds the request to EC2.
 	admitTimeout = 5 * time.Second
@@ -32,8 +33,8 @@ type admission struct {
 	keys                 *keys.Keys
 	log                  *slog.Logger
 
-	mu       sync.Mutex      // guards verified
-	verified map[string]bool // instances known to terminate on shutdown
+	mu       sync.Mutex      // guards admitted
+	admitted map[string]bool // instances that have passed checkShutdownBehavior
 }
 
 var _ web.Instances = (*admission)(nil)
@@ -56,9 +57,10 @@ func (a *admission) Admit(ctx context.Context, instance string, slot int, from n
 }
 
 // checkShutdownBehavior rejects an instance that would only stop on shutdown, and so would still cost money.
+// If the node may not read that setting, it admits the instance with one warning: the check guards cost, not identity.
 func (a *admission) checkShutdownBehavior(ctx context.Context, id string) error {
 	a.mu.Lock()
-	known := a.verified[id]
+	known := a.admitted[id]
 	a.mu.Unlock()
 	if known {
 		return nil
@@ -67,6 +69,9 @@ func (a *admission) checkShutdownBehavior(ctx context.Context, id string) error 
 	defer cancel()
 	yes, err := a.terminatesOnShutdown(ctx, id)
 	switch {
+	case errors.Is(err, awscloud.ErrAttributeDenied):
+		a.log.Warn("instance admitted without checking that it terminates on shutdown; "+
+			"allow ec2:DescribeInstanceAttribute in the nodes' IAM role", "instance", id, "err", err)
 	case err != nil:
 		a.log.Warn("instance rejected for now, its worker retries", "instance", id, "err", err)
 		return jobs.Errorf(jobs.CodeUnavailable, "cannot determine whether instance %s terminates when it powers off", id).Retry(admitRetry)
@@ -76,9 +81,9 @@ func (a *admission) checkShutdownBehavior(ctx context.Context, id string) error 
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(a.verified) >= maxAdmitted || a.verified == nil {
-		a.verified = map[string]bool{}
+	if len(a.admitted) >= maxAdmitted || a.admitted == nil {
+		a.admitted = map[string]bool{}
 	}
-	a.verified[id] = true
+	a.admitted[id] = true
 	return nil
 }

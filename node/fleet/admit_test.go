@@ -5,13 +5,17 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http/httptest"
 	"net/netip"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"workmanager/ec2/awscloud"
+	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node/keys"
 )
 
@@ -94,5 +98,59 @@ func TestAdmission(t *testing.T) {
 	now = now.Add(keys.InstanceTTL)
 	if _, _, ok := ka.Identify(cred); ok {
 		t.Error("it is good behind its end")
+	}
+}
+
+func TestAdmission_excusesOnlyADeniedAttribute(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "keys")
+	jobstest.Must(keys.Init(dir, []keys.Host{{Node: "a"}}, keys.NodeTTL, time.Now(), func(keys.Made) string { return "" }))
+	k := jobstest.Must(keys.Open(keys.Files{Dir: filepath.Join(dir, "a")}, time.Now, slog.New(slog.DiscardHandler)))
+	denied := ec2test.Unauthorized()
+
+	for name, c := range map[string]struct {
+		attribute, listing *ec2test.Fault
+		notOwned           error
+		unlisted           bool
+		want               jobs.Code // empty if the instance is admitted
+	}{
+		"denied":          {attribute: denied},
+		"not_owned":       {attribute: denied, notOwned: jobs.Errorf(jobs.CodeForbidden, "not ours"), want: jobs.CodeForbidden},
+		"unlisted":        {attribute: denied, unlisted: true, want: jobs.CodeUnavailable},
+		"listing_denied":  {attribute: denied, listing: denied, want: jobs.CodeUnavailable},
+		"bad_credentials": {attribute: &ec2test.Fault{Code: "AuthFailure", Status: 401}, want: jobs.CodeUnavailable},
+		"throttled":       {attribute: &ec2test.Fault{Code: "RequestLimitExceeded", Status: 503}, want: jobs.CodeUnavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faults := map[string]*ec2test.Fault{"DescribeInstanceAttribute": c.attribute, "DescribeInstances": c.listing}
+			server := httptest.NewServer(ec2test.New(ec2test.Options{Fault: func(call ec2test.Call) *ec2test.Fault { return faults[call.Action] }}))
+			defer server.Close()
+			for name, value := range ec2test.Environment(server.URL) {
+				t.Setenv(name, value)
+			}
+
+			cloud := jobstest.Must(awscloud.New(t.Context(), awscloud.Config{Cluster: "test", Image: "ami-1", RootDevice: "/dev/xvda"}))
+			id := "i-0123456789abcdef0"
+			if !c.unlisted {
+				id = jobstest.Must(cloud.Launch(t.Context(), ec2test.Config().Request(0, 0))).ID
+			}
+
+			var log bytes.Buffer
+			a := &admission{
+				keys: k, log: slog.New(slog.NewTextHandler(&log, nil)),
+				checkOwned:           func(string, int, netip.Addr) error { return c.notOwned },
+				terminatesOnShutdown: cloud.ShutdownTerminates,
+			}
+			wantAdmitted := c.want == ""
+			for range 3 {
+				credential, _, err := a.Admit(t.Context(), id, 0, netip.Addr{})
+				if (credential != "") != wantAdmitted || err != nil && jobs.CodeOf(err) != c.want {
+					t.Fatalf("Admit() = %q, %v, want code %q", credential, err, c.want)
+				}
+			}
+
+			if wantAdmitted && strings.Count(log.String(), `WARN msg="instance admitted without`) != 1 {
+				t.Errorf("want one warning, got: %s", &log)
+			}
+		})
 	}
 }

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -58,6 +59,9 @@ func (d *doctor) checkPermissions(ctx context.Context, cloud *awscloud.Cloud, r 
 			d.add("AWS", Fail, ec2.FreePlanAdvice, "the account is on the Free plan, which excludes %s", r.Type)
 		case permission.Kind == ec2.Unverified:
 			d.add("AWS", Fail, "wait for AWS's email, or ask AWS Support after 4 hours", "%s", ec2.UnverifiedReason)
+		case errors.Is(permission.Err, awscloud.ErrAttributeDenied):
+			d.add("AWS", Warn, "allow "+permission.Action+" in the nodes' IAM role",
+				"workers are admitted without checking that they terminate on shutdown: %v", permission.Err)
 		case permission.Denied:
 			d.add("AWS", Fail, "allow "+permission.Action+" in the nodes' IAM role; 'scripts/setup.sh' creates such a role", "may not %s: %v", permission.Action, permission.Err)
 		default:

@@ -118,3 +118,18 @@ func TestCheckAWS_dryRunHasProfileAndPublicAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestAWS_deniedAttributeOnlyWarns(t *testing.T) {
+	serveAccount(t, ec2test.New(ec2test.Options{Fault: func(c ec2test.Call) *ec2test.Fault {
+		if c.Action == "DescribeInstanceAttribute" {
+			return ec2test.Unauthorized()
+		}
+		return nil
+	}}))
+	launchInto(t, "test", 0)
+
+	got := awsFindings(t, Fleet{Types: []string{"t3.small"}})
+	if !strings.Contains(got, "warn AWS: workers are admitted without") || strings.Contains(got, "fail AWS") {
+		t.Errorf("want a warning and no failure, got:\n%s", got)
+	}
+}
