@@ -165,15 +165,15 @@ func TestDeploy_rules(t *testing.T) {
 		}
 		for _, a := range list(s.Action) {
 			switch {
+			case a == "ec2:TerminateInstances", a == "ec2:DescribeInstanceAttribute":
+				if c := s.Condition["StringEquals"]; c["aws:ResourceTag/workmanager:cluster"] != "@CLUSTER@" || c["aws:ResourceTag/workmanager:role"] != "worker" {
+					t.Errorf("%s allows %s for more than workers of the cluster: %v", s.Sid, a, c)
+				}
 			case strings.HasPrefix(a, "ec2:Describe"), a == "servicequotas:GetAWSDefaultServiceQuota":
 				if s.Condition["StringEquals"]["aws:RequestedRegion"] == nil {
 					t.Errorf("%s: %s in all regions", s.Sid, a)
 				}
 				continue
-			case a == "ec2:TerminateInstances":
-				if c := s.Condition["StringEquals"]; c["aws:ResourceTag/workmanager:cluster"] != "@CLUSTER@" || c["aws:ResourceTag/workmanager:role"] != "worker" {
-					t.Errorf("%s ends more than workers of the cluster: %v", s.Sid, c)
-				}
 			case a == "ec2:CreateTags":
 				if s.Condition["StringEquals"]["ec2:CreateAction"] != "RunInstances" {
 					t.Errorf("%s tags what is not just launched", s.Sid)
