@@ -184,7 +184,9 @@ func instanceOf(i types.Instance) ec2.Instance {
 		out.State = stateOf(i.State.Name)
 	}
 	if i.StateReason != nil {
-		out.Reason = strings.TrimSpace(aws.ToString(i.StateReason.Code) + " " + aws.ToString(i.StateReason.Message))
+		code := aws.ToString(i.StateReason.Code)
+		message := strings.TrimPrefix(aws.ToString(i.StateReason.Message), code+": ") // EC2 usually repeats the code
+		out.Reason = strings.TrimSpace(code + " " + message)
 	}
 	for _, t := range i.Tags {
 		n, err := strconv.Atoi(aws.ToString(t.Value))
