@@ -1063,6 +1063,20 @@ function checkGrouping({ group, unique, parallel, key }) {
   return parallel ? { group: text, parallel: true } : { group: text };
 }
 
+/**
+ * Throws if an argument that is otherwise ignored has dryRun or expect, in any spelling. The caller relies on these
+ * to prevent a change.
+ * @param {any} options
+ */
+function rejectGuards(options) {
+  if (typeof options !== "object" || options === null) return;
+  for (const name of ["dryRun", ...Object.keys(options)]) { // dryRun may be inherited
+    const isDryRun = /^dry[-_]?run$/i.test(name) && options[name];
+    const isLimit = /^expect$/i.test(name) && options[name] !== undefined && options[name] !== null;
+    if (isDryRun || isLimit) throw new TypeError(`${name} is not supported here; to count jobs first, use a filter or a list, as in cancel([job], { dryRun: true })`);
+  }
+}
+
 /** @param {object} options The options that a function did not recognise. */
 function rejectUnknown(options) {
   const [name] = Object.keys(options);
@@ -3449,7 +3463,8 @@ export class Client {
    */
   /** @param {any[]} args */
   async reschedule(...args) {
-    const [target, options] = args;
+    const [target, options, extra] = args;
+    rejectGuards(extra);
     if (Array.isArray(target)) return this.#changeListed("reschedule", target, options);
     if (!isFilter(target)) {
       if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
@@ -3470,7 +3485,8 @@ export class Client {
   #change(action, target, options, start) {
     if (Array.isArray(target)) return this.#changeListed(action, target, options);
     if (!isFilter(target)) {
-      if (target?.dryRun || options?.dryRun) throw new TypeError("dryRun cannot be combined with a job; give a job or a filter");
+      rejectGuards(target);
+      rejectGuards(options);
       return this.#access().changeOne(action, target, start);
     }
     if (options !== undefined) throw new TypeError(`${action} takes a filter and its options in one object, such as { state: "retrying", dryRun: true }`);
@@ -3905,7 +3921,8 @@ export class FakeClient extends Client {
   }
 
   /** @type {Client["runSchedule"]} */
-  async runSchedule(name) {
+  async runSchedule(name, runOptions) {
+    rejectGuards(runOptions);
     const schedule = this.#schedules.get(name);
     if (!schedule) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
     const { kind, label, args, priority, retries, timeout, max_backoff: maxBackoff } = schedule;
@@ -3915,7 +3932,8 @@ export class FakeClient extends Client {
   }
 
   /** @type {Client["removeSchedule"]} */
-  async removeSchedule(name) {
+  async removeSchedule(name, options) {
+    rejectGuards(options);
     if (!this.#schedules.delete(name)) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
   }
 

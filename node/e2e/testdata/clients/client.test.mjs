@@ -408,6 +408,39 @@ describe("the JavaScript client", { concurrency: 4, timeout: 480_000 }, () => {
     assert.equal((await direct.get(job)).state, "queued");
   });
 
+  test("no method ignores a guard, in any spelling", async () => {
+    const kind = "guarded";
+    const spec = { kind, cron: "@yearly" };
+    const guards = [{ dry_run: true }, { "dry-run": 1 }, { dryrun: true }, { DryRun: true }, { expect: 1 }, { expect: 0 }];
+    for (const queue of [direct, new FakeClient()]) {
+      const { id } = await queue.submit(kind, "", { delay: "1h" });
+      await queue.setSchedule(kind, spec);
+
+      for (const guard of [...guards, { dryRun: true }]) {
+        const calls = [
+          ["submit", kind, "", guard],
+          ["submitMany", [{ kind }], guard],
+          ["submitMany", [{ kind, ...guard }]],
+          ["setSchedule", kind, { ...spec, ...guard }],
+          ["runSchedule", kind, guard],
+          ["removeSchedule", kind, guard],
+          ["reschedule", [id], { delay: 0 }, guard],
+        ];
+        for (const method of ["cancel", "retry", "reschedule"]) {
+          calls.push([method, id, guard], [method, { id, ...guard }], [method, { kind }, guard]);
+          if (!guard.dryRun) calls.push([method, [id], guard], [method, { kind, ...guard }]);
+        }
+        for (const [method, ...args] of calls) await assert.rejects(queue[method](...args), TypeError, `${method} ${inspect(args)}`);
+      }
+      assert.equal((await queue.cancel({ kind, state: "scheduled", dryRun: true })).matched, 1);
+      await queue.removeSchedule(kind);
+
+      for (const harmless of [{ dry_run: false }, { dryRun: undefined, expect: undefined }, { colour: "red" }, null, 0]) {
+        assert.equal((await queue.cancel(await queue.submit(kind), harmless)).state, "cancelled");
+      }
+    }
+  });
+
   test("every filter of the API is sent", async (t) => {
     const { components } = await (await fetch(`${node}/openapi.json`)).json();
     const { queue, requests } = await startProxy(t, { intercept: (_, response) => response.writeHead(422).end() });

@@ -868,6 +868,22 @@ class FilterTest(NodeTest):
         self.assertRaises(TypeError, self.client.cancel, job, dry_run=True)
         self.assertEqual(self.client.get(job)["state"], "queued")
 
+    def test_no_method_ignores_a_guard(self):
+        for client in self.client, workmanager.FakeClient():
+            job = client.submit(self.kind, delay="1h")
+            for name in "dry_run", "dryRun", "dry-run", "dryrun", "expect":
+                calls = [(method, [self.kind], {}) for method in ("submit", "run_schedule", "remove_schedule")]
+                calls += [("submit_many", [[]], {}), ("set_schedule", ["a"], {"cron": "@yearly", "kind": self.kind})]
+                for method in "cancel", "retry", "reschedule":
+                    calls.append((method, [job], {}))
+                    if name != "dry_run":
+                        calls += [(method, [[job]], {}), (method, [], {"kind": self.kind})]
+                for method, args, options in calls:
+                    self.assertRaisesRegex(TypeError, name, getattr(client, method), *args, **options, **{name: 1})
+
+            self.assertEqual(len(list(client.jobs(kind=self.kind, state="scheduled"))), 1)
+            self.assertEqual(client.cancel(job, dry_run=False)["state"], "cancelled")
+
     def test_filters_are_those_of_the_api(self):
         schema = self.client._json("GET", "/openapi.json")["components"]["schemas"]["JobFilter"]
         params = workmanager._filter_params(dict.fromkeys(workmanager.Filter.__annotations__, "a"))

@@ -13,6 +13,7 @@ import {
   HeaderSource,
   isFilter,
   listedIDs,
+  rejectGuards,
   rejectUnknown,
   rescheduleQuery,
   scheduleSpec,
@@ -262,7 +263,8 @@ export class Client {
    */
   /** @param {any[]} args */
   async reschedule(...args) {
-    const [target, options] = args;
+    const [target, options, extra] = args;
+    rejectGuards(extra);
     if (Array.isArray(target)) return this.#changeListed("reschedule", target, options);
     if (!isFilter(target)) {
       if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
@@ -283,7 +285,8 @@ export class Client {
   #change(action, target, options, start) {
     if (Array.isArray(target)) return this.#changeListed(action, target, options);
     if (!isFilter(target)) {
-      if (target?.dryRun || options?.dryRun) throw new TypeError("dryRun cannot be combined with a job; give a job or a filter");
+      rejectGuards(target);
+      rejectGuards(options);
       return this.#access().changeOne(action, target, start);
     }
     if (options !== undefined) throw new TypeError(`${action} takes a filter and its options in one object, such as { state: "retrying", dryRun: true }`);

@@ -35,6 +35,7 @@ import {
   checkSchedule,
   HeaderSource,
   parseSince,
+  rejectGuards,
   rejectInvalidDelay,
   rejectUnknown,
   scheduleSpec,
@@ -273,7 +274,8 @@ export class FakeClient extends Client {
   }
 
   /** @type {Client["runSchedule"]} */
-  async runSchedule(name) {
+  async runSchedule(name, runOptions) {
+    rejectGuards(runOptions);
     const schedule = this.#schedules.get(name);
     if (!schedule) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
     const { kind, label, args, priority, retries, timeout, max_backoff: maxBackoff } = schedule;
@@ -283,7 +285,8 @@ export class FakeClient extends Client {
   }
 
   /** @type {Client["removeSchedule"]} */
-  async removeSchedule(name) {
+  async removeSchedule(name, options) {
+    rejectGuards(options);
     if (!this.#schedules.delete(name)) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
   }
 

@@ -405,6 +405,20 @@ export function checkGrouping({ group, unique, parallel, key }) {
   return parallel ? { group: text, parallel: true } : { group: text };
 }
 
+/**
+ * Throws if an argument that is otherwise ignored has dryRun or expect, in any spelling. The caller relies on these
+ * to prevent a change.
+ * @param {any} options
+ */
+export function rejectGuards(options) {
+  if (typeof options !== "object" || options === null) return;
+  for (const name of ["dryRun", ...Object.keys(options)]) { // dryRun may be inherited
+    const isDryRun = /^dry[-_]?run$/i.test(name) && options[name];
+    const isLimit = /^expect$/i.test(name) && options[name] !== undefined && options[name] !== null;
+    if (isDryRun || isLimit) throw new TypeError(`${name} is not supported here; to count jobs first, use a filter or a list, as in cancel([job], { dryRun: true })`);
+  }
+}
+
 /** @param {object} options The options that a function did not recognise. */
 export function rejectUnknown(options) {
   const [name] = Object.keys(options);
