@@ -18,7 +18,7 @@ deliver() { take; curl -X PUT -d HELLO $NODE/v1/leases/$LEASE; }
 
 // routeExamples are shell commands by operation ID. A plain GET needs no entry.
 var routeExamples = map[string]string{
-	"actOnJobs":     `curl --json '{"do":"retry","filter":{"error":"No space left"}}' $NODE/v1/jobs/actions`,
+	"actOnJobs":     `curl --json '{"do":"retry","filter":{"error":"No space left"},"expect":7}' $NODE/v1/jobs/actions`,
 	"addProgram":    `curl -X PUT --json '{"command":["gzip","-9"]}' $NODE/v1/programs/squeeze`,
 	"asset":         `curl $NODE/assets/style.css`,
 	"cancelJob":     `submit; curl -X DELETE $NODE/v1/jobs/$JOB`,
@@ -30,7 +30,7 @@ var routeExamples = map[string]string{
 	"enrolInstance": `curl --json '{"instance":"i-0123456789abcdef0"}' $NODE/worker/enrol/instance`,
 	"events":        `head -n 3 <(curl -N $NODE/v1/events)`,
 	"failWork":      `take; curl -X DELETE "$NODE/v1/leases/$LEASE?reason=broken"`,
-	"getAction": `submit; ACTION=$(curl --json '{"do":"cancel","ids":["'$JOB'"]}' $NODE/v1/jobs/actions | jq -r .id)` + "\n" +
+	"getAction": `submit; ACTION=$(curl --json '{"do":"cancel","ids":["'$JOB'"],"expect":1}' $NODE/v1/jobs/actions | jq -r .id)` + "\n" +
 		`curl $NODE/v1/actions/$ACTION`,
 	"getInput": `submit; curl $NODE/v1/jobs/$JOB/input`,
 	"getLease": `take; curl $NODE/v1/leases/$LEASE`,

@@ -212,6 +212,23 @@ func (b *actionBody) checkJSON(text []byte) error {
 	return nil
 }
 
+// warning implements jsonWarner. It names the filters that are given but not applied, because they are empty or null.
+func (b *actionBody) warning(text []byte) string {
+	var given struct{ Filter map[string]json.RawMessage }
+	if b.Filter == nil || json.Unmarshal(text, &given) != nil {
+		return ""
+	}
+
+	applied := b.Filter.Names()
+	empty := slices.DeleteFunc(slices.Sorted(maps.Keys(given.Filter)), func(name string) bool {
+		return slices.Contains(applied, strings.ToLower(name))
+	})
+	if len(empty) == 0 {
+		return ""
+	}
+	return "ignored in the filter: " + headerList(empty) + "; an empty or null field does not limit the selection"
+}
+
 // bulkAction serves POST /v1/jobs/actions.
 func (s *browseServer) bulkAction(ctx context.Context, body actionBody) (a api.Action, err error) {
 	req := api.ActionRequest(body)

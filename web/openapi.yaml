@@ -59,6 +59,8 @@ info:
     **Unknown parameters.** The routes below `/v1/kinds/{kind}/` and `GET /v1/ended` return 422 for an
     unknown query parameter, or for one that is given with two values. The other API routes ignore an
     unknown parameter and name it in the response header `Workmanager-Warning`.
+    But a request that changes something returns 422 if its query has `expect`, or a `dry_run` other than
+    `false` or `0`. These belong in the body of `POST /v1/jobs/actions`.
 
     **Errors** are `application/problem+json` (RFC 9457) with a stable `code`. Invalid values return
     422, with every problem listed in `errors`.
@@ -2125,6 +2127,10 @@ paths:
         Jobs submitted later are not affected. An action that takes over a second continues in the
         background; each caller may have four such actions.
 
+        `expect` and `dry_run` go in the body; in the query they return 422. A filter field that is empty
+        or null does not limit the selection, and the header `Workmanager-Warning` names it. An empty `group`
+        is refused. Send `expect` with a cancel or purge, so that an unset variable cannot select every job.
+
         `reschedule` needs `ids`, or a filter whose state is `retrying`, `snoozed` or `scheduled`.
       requestBody:
         required: true
@@ -2136,6 +2142,8 @@ paths:
       responses:
         '200':
           description: The action's progress.
+          headers:
+            Workmanager-Warning: {$ref: '#/components/headers/Warning'}
           content:
             application/json:
               schema: {$ref: '#/components/schemas/BulkAction'}

@@ -33,6 +33,7 @@ type queryRule struct {
 	names []string
 	// isStrict makes the route reject unknown parameters, and contradictory values of a repeated one. If it is
 	// false, unknown parameters only add a warning to the response, because released routes have always accepted them.
+	// See checkGuards for the exception.
 	isStrict bool
 }
 
@@ -61,10 +62,44 @@ func checkQuery(rt route) handler {
 				return err
 			}
 		} else if unknown := rule.unknownParams(r.URL.RawQuery); len(unknown) > 0 {
+			if err := rule.checkGuards(r.URL.RawQuery); err != nil && !rt.isRead(r) {
+				return err
+			}
 			warn(w, "ignored in the query: "+headerList(unknown)+"; "+rule.hintFor(unknown))
 		}
 		return rt.handler(w, r)
 	}
+}
+
+// checkGuards returns an error if a query has a guard that the route would ignore. A guard is dry_run or expect, in
+// any spelling: its sender relies on it to prevent a change, so a warning would come too late.
+func (q queryRule) checkGuards(query string) error {
+	for pair := range strings.SplitSeq(query, "&") {
+		name, value, _ := strings.Cut(pair, "=")
+		name = unescape(name)
+		if isGuard(name, unescape(value)) && !slices.Contains(q.names, name) {
+			return jobs.Invalid("query", name, "value_error.extra", "no such parameter, so nothing was changed; dry_run and expect go in the body of POST /v1/jobs/actions")
+		}
+	}
+	return nil
+}
+
+func isGuard(name, value string) bool {
+	switch strings.ToLower(name) {
+	case "dry_run", "dry-run", "dryrun":
+		isSet, err := parseFlag(name, value)
+		return isSet || err != nil
+	}
+	return strings.EqualFold(name, "expect")
+}
+
+// isRead reports whether a request to the route changes nothing.
+func (rt route) isRead(r *http.Request) bool {
+	if rt.pattern == "POST /pullCompleted" {
+		p := params{r: r}
+		return !p.flag("consume")
+	}
+	return r.Method == http.MethodGet || r.Method == http.MethodHead || rt.pattern == "POST /v1/runs/ended"
 }
 
 // unknownParams returns the names in a query that the route does not know, at most maxUnknownParams of them.

@@ -72,6 +72,54 @@ func TestUnknownParameter_isNeverIgnoredSilently(t *testing.T) {
 	}
 }
 
+func TestGuardInQuery_isRefusedByEveryRouteThatChangesSomething(t *testing.T) {
+	s := startNode(t)
+	guards := []string{
+		"dry_run=true", "dryRun=1", "dry-run=yes", "dryrun=", "DRY_RUN", "dry%5Frun=true", "dry_run=true&dry_run=false",
+		"expect=1", "Expect=0", "expect", "a&b&c&d&e&f&g&h&dry_run=true",
+	}
+	harmless := []string{"dry_run=false", "dryRun=0", "dry-run=%46alse", "expected=1", "colour=dry_run"}
+	wildcard := regexp.MustCompile(`\{\w+\}`)
+
+	requests := []string{"POST /pullCompleted?consume=true&"}
+	for pattern := range apiOperations(t) {
+		requests = append(requests, wildcard.ReplaceAllString(pattern, "x")+"?")
+	}
+
+	for _, request := range requests {
+		method, target, _ := strings.Cut(request, " ")
+		isRefused := func(query string) bool {
+			w := &warningRecorder{header: http.Header{}}
+			status, _ := w.serve(t, s.node.Handler(), method, s.URL+target+query+"&wait=0")
+			return status == http.StatusUnprocessableEntity && strings.Contains(w.body.String(), "no such parameter")
+		}
+		isStrict := isRefused("colour=red")
+		isRead := method == "GET" || method == "HEAD" || target == "/pullCompleted?" || target == "/v1/runs/ended?"
+
+		for _, query := range slices.Concat(guards, harmless) {
+			wouldDropGuard := !isRead && slices.Contains(guards, query)
+			if got, want := isRefused(query), isStrict || wouldDropGuard; got != want {
+				t.Errorf("%s%s: refused is %v, want %v", request, query, got, want)
+			}
+		}
+	}
+}
+
+func TestGuardInQuery_leavesTheJobUnchanged(t *testing.T) {
+	s := startNode(t)
+	job := "/v1/jobs/" + s.mustDo("PUT /enqueue?kind=k", "x").id(t)
+
+	s.do("DELETE", job+"?dry_run=true", http.NoBody)
+	s.do("POST", "/v1/jobs/actions?expect=0", strings.NewReader(`{"do":"cancel","filter":{}}`), "Content-Type: application/json")
+	if a := s.mustDo("GET "+job+"?dry_run=true", ""); !strings.Contains(a.body, `"state":"queued"`) {
+		t.Errorf("after guarded cancels: %s, want a queued job", a.body)
+	}
+
+	if a := s.mustDo("DELETE "+job+"?dry_run=false", ""); !strings.Contains(a.body, `"state":"cancelled"`) {
+		t.Errorf("with dry_run=false: %s, want a cancelled job", a.body)
+	}
+}
+
 // warningRecorder remembers a warning even if an error removes it from the response.
 type warningRecorder struct {
 	header  http.Header
