@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -30,7 +31,7 @@ func TestDocs_goClientExampleRuns(t *testing.T) {
 	for name, text := range map[string]string{
 		"main.go":      codeBlock(page, "go"),
 		"main_test.go": codeBlock(testSection, "go"),
-		"go.mod":       strings.Replace(codeBlock(page, "go.mod"), "../workmanager", harness.RepoPath("."), 1),
+		"go.mod":       strings.Replace(codeBlock(page, "go.mod"), "HOST/OWNER/workmanager VERSION", harness.RepoPath("."), 1),
 		"go.sum":       harness.ReadText(t, "../../go.sum"),
 	} {
 		harness.WriteText(t, filepath.Join(dir, name), text)
@@ -42,11 +43,24 @@ func TestDocs_goClientExampleRuns(t *testing.T) {
 			t.Fatalf("go %s: %v\n%s", verb, err, out)
 		}
 	}
+
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	nodes, example := "WORKMANAGER_NODE="+n.URL(""), filepath.Join(dir, "example")
 	harness.Launch(t, "worker", "env", nodes, example)
 	p := harness.Launch(t, "submitter", "env", nodes, example, "Ann")
 	if exit := p.Wait(harness.DownTimeout); exit != 0 || p.Out.String() != `"Hello, Ann"` {
 		t.Errorf("exit code %d, output %q: %s", exit, p.Out.String(), p.Log.String())
+	}
+
+	for right, wrong := range map[string]string{
+		"Task(GreetArgs{Name:": "Task(struct{ To string }{To:",
+		"args GreetArgs,":      "args struct{ Name, To string },",
+	} {
+		harness.WriteText(t, filepath.Join(dir, "main.go"), strings.Replace(codeBlock(page, "go"), right, wrong, 1))
+		cmd := exec.CommandContext(t.Context(), "go", "build", "-o", os.DevNull, ".")
+		cmd.Dir = dir
+		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "cannot use") {
+			t.Errorf("with %q: got %q, want a type error", wrong, out)
+		}
 	}
 }

@@ -2,8 +2,9 @@
 //
 // # Submitting jobs
 //
+//	const Greet client.Kind[GreetArgs, string] = "greet"
 //	c := &client.Client{URLs: []string{"http://127.0.0.1:5000"}}
-//	job, err := c.Submit(ctx, client.Task{Kind: "greet", Input: client.JSON(GreetArgs{Name: "Ann"})})
+//	job, err := c.Submit(ctx, Greet.Task(GreetArgs{Name: "Ann"}))
 //
 // [Client.Submit] returns once the job is stored. [Client.Job] waits for it,
 // [Client.Output] downloads its output, and [Client.Run] does all three.
@@ -14,11 +15,11 @@
 //	greet := func(ctx context.Context, args GreetArgs, job client.Leased) (string, error) {
 //		return "Hello, " + args.Name, nil
 //	}
-//	err := c.Serve(ctx, "greet", client.ServeOptions{Concurrency: 4}, client.JSONHandler(greet))
+//	err := Greet.Serve(ctx, c, client.ServeOptions{Concurrency: 4}, greet)
 //
-// [Client.Serve] calls the handler for each job until ctx is done. An error
+// [Kind.Serve] calls the handler for each job until ctx is done. An error
 // fails the attempt; see also [Snooze], [RetryAfter] and [Permanent]. A job may
-// run more than once.
+// run more than once. [Client.Serve] takes a handler of plain bytes.
 //
 // # Errors and failover
 //
@@ -54,7 +55,7 @@ package client
 //	enqueue.go  one hash job
 //	batch.go    a stream of jobs of both types
 //	data.go     sources of a job's data
-//	json.go     typed inputs and handlers
+//	json.go     typed inputs and handlers; kind.go ties their types to a kind's name
 //	cron.go     schedules
 //
 // Reading and changing jobs:

@@ -63,6 +63,33 @@ func ExampleJSONHandler() {
 	// Output: 5
 }
 
+// The compiler checks that the job and its handler have the same type of argument.
+func ExampleKind() {
+	c, stop := newExampleClient()
+	defer stop()
+	ctx, shutDown := context.WithCancel(context.Background())
+
+	type AddArgs struct{ A, B int }
+	const Add client.Kind[AddArgs, int] = "add"
+
+	handlers := map[string]client.Handler{}
+	Add.Register(handlers, func(_ context.Context, args AddArgs, _ client.Leased) (int, error) {
+		return args.A + args.B, nil
+	})
+	stopped := make(chan error)
+	go func() { stopped <- c.ServeKinds(ctx, handlers, client.ServeOptions{}) }()
+
+	task := Add.Task(AddArgs{A: 2, B: 3})
+	task.Priority = 9
+	if _, err := c.Run(ctx, task, os.Stdout); err != nil {
+		log.Fatal(err)
+	}
+
+	shutDown()
+	<-stopped
+	// Output: 5
+}
+
 // Several kinds share the slots of one worker. The higher priority goes first, whatever its kind.
 func ExampleClient_ServeKinds() {
 	c, stop := newExampleClient()
