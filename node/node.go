@@ -279,6 +279,8 @@ func (n *Node) Handler() http.Handler { return n.api }
 func (n *Node) GossipAddr() string { return n.pair.GossipAddr() }
 
 // Queue returns the node's queue.
+//
+// Deprecated: The queue is internal to the node, and its API will not grow. Use package web/client with [Node.Addr].
 func (n *Node) Queue() *queue.Queue { return n.queue }
 
 // apiTasks implements web.Tasks.
