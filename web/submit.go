@@ -109,8 +109,11 @@ func (s *submitServer) readJSONJob(w http.ResponseWriter, r *http.Request, f upl
 	defer func() {
 		if sub.Input, err = in.finish(err); m.sub.isProgram {
 			err = explainInputLimit(err, s.limits.InputBytes)
+		} else {
+			err = explainDataLimit(err, s.limits.DataBytes)
 		}
 	}()
+
 	if given {
 		p.problems.add(jobs.CheckKind("query", kind))
 		_ = m.beginProgram() // no data has been read yet
@@ -131,6 +134,7 @@ func (s *submitServer) readJSONJob(w http.ResponseWriter, r *http.Request, f upl
 	if m.reserveErr != nil {
 		return sub, m.reserveErr
 	}
+
 	sub = m.finish(&p.problems)
 	p.mergeKey(&sub, key)
 	sub.ack = ack
@@ -147,6 +151,7 @@ func (s *submitServer) readJSONJob(w http.ResponseWriter, r *http.Request, f upl
 		}
 		return sub, err
 	}
+
 	if !m.found["iterations"] {
 		sub.iterations = p.iterations("give it in the body or in the query")
 	}

@@ -45,7 +45,7 @@ func (p *lineReader) parseSlow(line []byte) (l submission, err error) {
 	m := newJobDecoder(data)
 	if err = m.object.Parse(line); err != nil {
 		l.Group.Key = m.sub.Group.Key
-		return l, explainLine(line, err)
+		return l, explainDataLimit(explainLine(line, err), p.max)
 	}
 	var wrong problems
 	l = m.finish(&wrong)

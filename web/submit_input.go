@@ -133,3 +133,12 @@ func explainInputLimit(err error, limit int64) error {
 	}
 	return upload.TooLarge("has more than %d bytes, this node's limit per input or output (--max-input-bytes)", limit)
 }
+
+// explainDataLimit adds the flag --max-data-bytes to an error of upload.TooLarge, which may be about the encoded body.
+func explainDataLimit(err error, limit int64) error {
+	e, ok := errors.AsType[*jobs.Error](err)
+	if !ok || e.Code != jobs.CodeTooLarge || len(e.Problems) == 0 {
+		return err
+	}
+	return upload.TooLarge("%s; the node's --max-data-bytes limits a hash job's data to %d bytes", e.Problems[0].Msg, limit)
+}

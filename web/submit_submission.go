@@ -138,6 +138,7 @@ func (s *submitServer) readEnqueueRequest(w http.ResponseWriter, r *http.Request
 	if wrong && !admission.HasTinyBody(r) {
 		return sub, p.problems.err()
 	}
+
 	data := upload.NewData(s.limits.DataBytes)
 	defer data.Release()
 	idle := upload.Idle
@@ -145,7 +146,7 @@ func (s *submitServer) readEnqueueRequest(w http.ResponseWriter, r *http.Request
 		idle = upload.DrainTimeout
 	}
 	if err = formErr; err == nil {
-		err = s.readData(w, r, f, data, idle)
+		err = explainDataLimit(s.readData(w, r, f, data, idle), s.limits.DataBytes)
 	}
 	if err == nil {
 		if fromForm != "" {
@@ -159,6 +160,7 @@ func (s *submitServer) readEnqueueRequest(w http.ResponseWriter, r *http.Request
 	if err := p.problems.err(); err != nil {
 		return sub, err
 	}
+
 	warnIgnored(w, r, data.Fields(), fromForm)
 	warnProgramOnly(w, r, query)
 	sub.v1 = data.V1()
