@@ -41,7 +41,12 @@ run your handlers in isolated processes, and launch EC2 instances for a backlog.
 
   workmanager node                                     # the manual is at /docs
   workmanager worker --handlers -- python3 worker.py   # your handlers
-  workmanager run *.txt -- wc -w                       # resumes after a crash`
+  workmanager run *.txt -- wc -w                       # resumes after a crash
+
+To submit a hash job (iterated SHA-512) to that node, and to pull the results:
+
+  curl -X PUT -d data=hello 'http://127.0.0.1:5000/enqueue?iterations=1000'
+  curl -X POST 'http://127.0.0.1:5000/pullCompleted?top=10'`
 
 const conventionsHelp = `Commands call the node at http://127.0.0.1:5000, unless you give --node and --token.
 
