@@ -38,8 +38,8 @@
 // at the peer could cancel; see Engine.Lag.
 //
 // A hash job is leased only by its home node. A dead node's rows are taken over individually when leased; an idle node
-// requests queued jobs from a live peer. Three signals together decide whether the peer is dead: a lost or refused
-// connection, the time since its last frame, and gossip.
+// requests queued jobs from a live peer. The peer is dead if it repeatedly refuses connections, or if it is silent and
+// gossip agrees.
 //
 // Ended rows are dropped below a common retention limit, the floor. The floor rises in rounds: both
 // nodes promise to create no more rows below the new floor, while each has read all of the other's

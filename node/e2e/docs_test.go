@@ -154,6 +154,15 @@ n=0 pids=
 	if strings.Contains(harness.ReadText(t, page), "(security.md#create-keys-and-tokens)") { // the reader follows the link first
 		b.WriteString(harness.CodeBlock.FindStringSubmatch(harness.ReadText(t, "../../web/docs/security.md"))[3])
 	}
+	if page == applicationsPage { // the reader starts the tutorial's pair
+		b.WriteString("finish\n")
+		for line := range strings.Lines(harness.ReadText(t, tutorialPage)) {
+			if before, after, ok := strings.Cut(line, " --fleet process "); ok {
+				fmt.Fprintf(&b, "serve %s\n", shellWord(before+" "+after))
+			}
+		}
+	}
+
 	for _, m := range harness.CodeBlock.FindAllStringSubmatch(harness.ReadText(t, page), -1) {
 		if m[2] != "" {
 			t.Logf("%s: not run, %s: %q", filepath.Base(page), m[2], strings.SplitN(m[3], "\n", 2)[0])
