@@ -3,6 +3,8 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
+	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -93,5 +95,17 @@ func TestVerify_emptyValueIsRefused(t *testing.T) {
 		if code != term.ExitUsage || !strings.Contains(out.String(), "is empty") {
 			t.Errorf("verify %s: got exit code %d and %q, want a refusal", line, code, &out)
 		}
+	}
+}
+
+func TestGuardFlag_warningJoinsTheSummaryOfARun(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("XDG_STATE_HOME", t.TempDir())
+	jobstest.Check(t, os.WriteFile("file", nil, 0o600))
+
+	out, err := exec.CommandContext(t.Context(), "workmanager", "run", "--halt=", "-o", "json", "file", "--", "cat").CombinedOutput()
+	var got struct{ Warnings []string }
+	if err != nil || json.Unmarshal(out, &got) != nil || !strings.Contains(strings.Join(got.Warnings, ""), "--halt is empty") {
+		t.Errorf("got %q and error %v, want one JSON document with the warning", out, err)
 	}
 }

@@ -76,7 +76,7 @@ check_empty() {
 	case $1=$2 in
 	--allow-cidr=*) ;; # read_flags checks all ranges together
 	--subnets=) need_value "$@" ;; # it would mean the default VPC
-	--budget-per-day= | --max-workers= | --kms-key= | --instance-profile= | --cluster=)
+	--budget-per-day= | --max-workers= | --kms-key= | --instance-profile= | --cluster= | --ami= | --region=)
 		note "warning: $1 is empty, so it is treated as omitted" ;;
 	*=?*) need_value "$@" ;;
 	esac

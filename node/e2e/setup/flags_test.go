@@ -62,6 +62,7 @@ func TestDeploy_missingValueNeverDropsGuardSilently(t *testing.T) {
 		"setup.sh": {
 			"--state": refused, "--allow-cidr": refused, "--subnets": refused, "--set": refused,
 			"--budget-per-day": warns, "--max-workers": warns, "--kms-key": warns, "--instance-profile": warns, "--cluster": warns,
+			"--ami": warns, "--region": warns,
 		},
 	} {
 		flags := []string{"-h", "--help", "-y", "--region=", "--region=us-east-1"}

@@ -98,6 +98,8 @@ type backupReport struct {
 	OpenSettings int64 `json:"open_settings,omitempty"`
 	// Lost is set only by restore --skip-damaged.
 	Lost []lossReport `json:"lost,omitzero"`
+
+	Warnings []string `json:"warnings,omitempty"` // only in a report on stderr
 }
 
 // lossReport describes a part of a job that was not restored.
@@ -109,7 +111,7 @@ type lossReport struct {
 }
 
 func newBackupReport(file, dir string, b node.BackupInfo) backupReport {
-	return backupReport{file, dir, b.Node, b.MadeAt, b.Schema, b.Jobs, b.Open, b.Results, b.Bytes, b.SHA256, b.Contents, b.ContentBytes, b.Lacking, b.DamagedJobs, b.Settings, b.OpenSettings, nil}
+	return backupReport{file, dir, b.Node, b.MadeAt, b.Schema, b.Jobs, b.Open, b.Results, b.Bytes, b.SHA256, b.Contents, b.ContentBytes, b.Lacking, b.DamagedJobs, b.Settings, b.OpenSettings, nil, nil}
 }
 
 func (k backupReport) String() string {
@@ -147,7 +149,12 @@ func backUp(c *cli.Context, ui *term.Terminal) (err error) {
 	if err == nil && store.LastBackup(dir).Before(info.MadeAt) {
 		ui.Say("cannot record this backup in %s, which may be read-only or full; the node's metrics will not show it", dir)
 	}
-	return errors.Join(printBackup(c, reportTo, "", newBackupReport(out, "", info)), err)
+
+	report := newBackupReport(out, "", info)
+	if out == standardStream {
+		report.Warnings = ui.TakeWarnings()
+	}
+	return errors.Join(printBackup(c, reportTo, "", report), err)
 }
 
 func backUpToStdout(c *cli.Context, ui *term.Terminal, dir string, rotation node.Rotation) (node.BackupInfo, error) {
@@ -157,6 +164,8 @@ func backUpToStdout(c *cli.Context, ui *term.Terminal, dir string, rotation node
 	if screen.IsTerminal(ui.Stdout) {
 		return node.BackupInfo{}, term.Usagef("--out - writes binary data, and stdout is a terminal: redirect it to a file or a pipe")
 	}
+
+	ui.UncheckStdout()
 	defer term.CatchSIGPIPE()() // so that the temporary files are deleted
 	return backup.Stream(c.Context, dir, ctxio.Writer(c.Context, ui.Stdout), time.Now())
 }

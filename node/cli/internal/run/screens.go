@@ -54,7 +54,9 @@ func endRun(c *cli.Context, ui *term.Terminal, view *progress.Run, sum run.Summa
 	case isText:
 		view.PrintSummary(c.Context, sum)
 	default:
-		if err := term.PrintJSON(ui.Stderr, term.Format(c), view.Report(sum)); err != nil {
+		report := view.Report(sum)
+		report.Warnings = append(report.Warnings, ui.TakeWarnings()...)
+		if err := term.PrintJSON(ui.Stderr, term.Format(c), report); err != nil {
 			return err
 		}
 	}

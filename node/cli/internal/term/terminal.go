@@ -67,10 +67,16 @@ func (t *Terminal) Warn(message string) {
 // ReleaseWarnings prints the held warnings now.
 func (t *Terminal) ReleaseWarnings() {
 	t.HoldsWarnings = false
-	for _, message := range t.warnings {
+	for _, message := range t.TakeWarnings() {
 		t.Warn(message)
 	}
+}
+
+// TakeWarnings removes and returns the held warnings, for a command that prints its own JSON on stderr.
+func (t *Terminal) TakeWarnings() []string {
+	warnings := t.warnings
 	t.warnings = nil
+	return warnings
 }
 
 func (t *Terminal) ScreenConfig(c *cli.Context) screen.Config {
