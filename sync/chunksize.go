@@ -64,7 +64,7 @@ func (s *chunkSizer) record(rows int, took time.Duration, isProbe bool) {
 	case isProbe && s.overhead == 0:
 		s.overhead = took
 	case isProbe:
-		s.overhead = min(took, s.overhead+s.overhead/2) // one slow commit says little
+		s.overhead = min(took, s.overhead+s.overhead/2) // one slow commit may be an outlier
 	case s.overhead == 0 || took <= 0:
 		s.oldRows = wire.MaxChunkRows
 	default:

@@ -215,7 +215,7 @@ func (s *server) serveConsume(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// Results is a list of results whose JSON is that of the other calls.
+// Results is a list of results that is encoded as in the other calls.
 type Results []jobs.Result
 
 // MarshalJSON implements json.Marshaler.

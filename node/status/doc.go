@@ -2,7 +2,7 @@
 // It also provides the forecast, the history and the explanation of a job's state. It is read-only.
 //
 //	status.go         Reader, which fills api.Status, and the readiness of a node
-//	problems.go       turns a status into problems; problem_rules.go says how each interface treats them
+//	problems.go       turns a status into problems; problem_rules.go defines how each interface treats them
 //	programs.go       adds the program jobs by kind, and their forecast
 //	forecast.go       the forecast of hash jobs
 //	history.go        the history of the queue

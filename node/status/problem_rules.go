@@ -11,7 +11,7 @@ const (
 
 func (s Severity) String() string { return [...]string{"notice", "warning", "critical"}[s] }
 
-// Rule says how each interface treats a problem.
+// Rule defines how each interface treats a problem.
 type Rule struct {
 	Severity    Severity
 	Topic       string // the check of doctor that reports it; "" if none does

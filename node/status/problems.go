@@ -34,7 +34,7 @@ const (
 type Problem struct {
 	Rule
 	Code   string
-	Key    string // tells apart the causes that share a code
+	Key    string // distinguishes the causes that share a code
 	Text   string
 	Advice string
 	Brief  string // replaces Text and Advice in the line of status --check; "" if another problem's covers it
@@ -191,7 +191,7 @@ func (l *problemList) checkPeer(s *api.Status, maxLag time.Duration) {
 	}
 }
 
-// syncAdvice says how to bring the nodes in sync.
+// syncAdvice describes how to bring the nodes in sync.
 func syncAdvice(s *api.Status) string {
 	switch {
 	case s.Peer.Refused != "":

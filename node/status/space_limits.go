@@ -23,7 +23,7 @@ const (
 	otherFilesFillDisk = "other files fill the disk"
 )
 
-// repeatsFullDisk reports whether the warning about space and the refusal of jobs both say that this node's disk is
+// repeatsFullDisk reports whether the warning about space and the refusal of jobs both mean that this node's disk is
 // full. It matches their texts, because a status of 0.11.0 has a code for neither.
 func repeatsFullDisk(s *api.Status) bool {
 	if s.SpaceWarning == nil || !strings.Contains(s.WriteProblem, "the disk is full") {

@@ -171,7 +171,7 @@ func (v *Verifier) step(ctx context.Context) (bool, error) {
 		case c.reason == sampled && len(v.mismatches(c, c.values)) == 0:
 			v.checked.Add(1)
 			v.countRunning(c, -1)
-		case c.reason == sampled: // its worker goes on until the error is confirmed
+		case c.reason == sampled: // its worker continues until the error is confirmed
 			c.referenceAt = c.from
 			v.toConfirm = slices.Insert(v.toConfirm, 0, c)
 		default:
