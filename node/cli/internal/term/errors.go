@@ -99,7 +99,8 @@ func classifyByType(ctx context.Context, err error) *Failure {
 	case jobs.CodeDiskFull:
 		f.Hint = "free space on the node's disk; reads still work"
 	case jobs.CodeTooLarge:
-		if !strings.Contains(e.Msg, "--max-") { // unless the message already names the flag
+		namesOtherFlag := strings.Contains(e.Msg, "--max-") && !strings.Contains(e.Msg, "--max-data-bytes")
+		if !namesOtherFlag {
 			f.Hint = "'workmanager node --max-data-bytes' raises the limit"
 		}
 	case jobs.CodeInternal:
