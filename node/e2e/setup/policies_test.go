@@ -13,7 +13,7 @@ import (
 
 const policyDir = "../../../scripts/deploy"
 
-func TestPolicy_nodesMayDescribeOnlyWhatTheyUse(t *testing.T) {
+func TestDeploy_nodesMayDescribeOnlyWhatTheyUse(t *testing.T) {
 	calls := harness.ReadText(t, "../../../ec2/awscloud", "calls.go")
 	policy := harness.ReadText(t, policyDir, "policy.json")
 
@@ -24,7 +24,7 @@ func TestPolicy_nodesMayDescribeOnlyWhatTheyUse(t *testing.T) {
 	}
 }
 
-func TestPolicy_keyIsUsableOnlyThroughEC2(t *testing.T) {
+func TestDeploy_keyIsUsableOnlyThroughEC2(t *testing.T) {
 	var statement struct{ Condition map[string]map[string]string }
 	if err := json.Unmarshal([]byte(harness.ReadText(t, policyDir, "kms.json")), &statement); err != nil {
 		t.Fatal(err)
@@ -36,7 +36,7 @@ func TestPolicy_keyIsUsableOnlyThroughEC2(t *testing.T) {
 }
 
 // Not every policy evaluator matches a wildcard in place of an ARN's resource type.
-func TestPolicy_operatorHasNoWildcardResourceType(t *testing.T) {
+func TestDeploy_operatorHasNoWildcardResourceType(t *testing.T) {
 	if strings.Contains(harness.ReadText(t, policyDir, "operator.json"), ":*/") {
 		t.Error("operator.json has :*/ in an ARN; write :*")
 	}
