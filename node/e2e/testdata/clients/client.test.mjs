@@ -5,6 +5,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { createHash, randomUUID } from "node:crypto";
 import { getEventListeners, once } from "node:events";
 import { readFile } from "node:fs/promises";
+import http from "node:http";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
@@ -45,6 +46,46 @@ test("one slot runs jobs in order, although waiting jobs are released during a l
   await direct.wait(jobs.at(-1));
   await stopWorker(); // before the proxy
   assert.deepEqual(started, jobs.map((job) => job.id));
+});
+
+// It runs alone too, since it patches node:http.
+test("on Deno, a request on a reused connection ends", async (t) => {
+  // Deno 2.8 resends such a request instead of failing it. At a frozen node, no event follows.
+  const { destroy } = http.ClientRequest.prototype;
+  t.mock.method(http.ClientRequest.prototype, "destroy", function (error) {
+    return this.reusedSocket && !this.res ? this : destroy.call(this, error);
+  });
+  globalThis.Deno = {};
+  t.after(() => delete globalThis.Deno);
+
+  /** Returns a client with an idle connection to a proxy, which passes the next request to fault. */
+  async function connect(t, fault, ...otherNodes) {
+    const faults = [];
+    const { url } = await startProxy(t, { intercept: (_, response) => faults.pop()?.(response) });
+    const queue = new Client({ nodes: [url, ...otherNodes], retryFor: 0, warn() {} });
+    const job = await queue.submit("a");
+    faults.push(fault);
+    return { queue, job };
+  }
+
+  await t.test("at the other node, if the first is frozen", { timeout: 60_000 }, async (t) => {
+    const { queue } = await connect(t, () => true, node);
+    assert.equal((await queue.submit("a")).state, "queued");
+  });
+
+  await t.test("when it is aborted", { timeout: 60_000 }, async (t) => {
+    const stop = new AbortController();
+    const { queue, job } = await connect(t, () => {
+      stop.abort();
+      return true;
+    });
+    await assert.rejects(queue.wait(job, { signal: stop.signal }), { name: "AbortError" });
+  });
+
+  await t.test("on a new connection, if the node has closed the old one", { timeout: 60_000 }, async (t) => {
+    const { queue, job } = await connect(t, (response) => response.destroy());
+    assert.equal((await queue.get(job)).id, job.id);
+  });
 });
 
 // With all tests at once, a busy machine delays responses until the client takes the node for frozen.

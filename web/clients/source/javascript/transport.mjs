@@ -344,13 +344,19 @@ class Node {
       timeout,
       signal,
     });
+
+    // Deno resends a request whose reused connection closes, even after a timeout or an abort, and then
+    // waits without a timeout. It does so only if reusedSocket is set.
+    const { reusedSocket } = request;
+    if (reusedSocket && "Deno" in globalThis) request.reusedSocket = false;
+
     let response, content;
     try {
       ({ response, content } = await exchange(request, body));
     } catch (error) {
       signal?.throwIfAborted();
       const { code = "", message } = /** @type {NodeJS.ErrnoException} */ (error);
-      if (request.reusedSocket && (code === "ECONNRESET" || code === "EPIPE")) {
+      if (reusedSocket && (code === "ECONNRESET" || code === "EPIPE")) {
         return this.request(path, settings, options); // the node had closed the idle connection
       }
       if (/wrong version number|packet length too long/.test(message)) {
