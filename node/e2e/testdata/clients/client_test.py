@@ -1029,6 +1029,10 @@ class ImportTest(unittest.TestCase):
         output = subprocess.check_output([sys.executable, "-B", "-c", script], cwd=directory, text=True)
         self.assertEqual(output, "workmanager\n")
 
+    def test_import_does_not_load_multiprocessing(self):
+        script = "import sys, workmanager; assert 'multiprocessing' not in sys.modules"
+        subprocess.run([sys.executable, "-B", "-c", script], check=True)
+
 
 class TokenTest(NodeTest):
     def test_token_file_may_have_any_usual_encoding(self):

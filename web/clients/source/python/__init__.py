@@ -1,11 +1,14 @@
 """A client and a worker for workmanager. It needs Python 3.9 or later and only the standard library.
 
     queue = workmanager.Client()
-    job = queue.submit("greet", {"name": "Ann"})
-    print(queue.output(job))
 
-    # in another process
-    queue.work("greet", lambda job: "Hello, " + job.json()["name"], concurrency=4)
+    if __name__ == "__main__":
+        job = queue.submit("greet", {"name": "Ann"})
+        print(queue.output(job))
+
+    # in another script
+    if __name__ == "__main__":
+        queue.work("greet", lambda job: "Hello, " + job.json()["name"], concurrency=4)
 
 Every node serves this file at /clients/workmanager.py, and its manual at /docs/clients.
 The logger "workmanager" gets warnings, and an error for each job that fails for good.

@@ -9,6 +9,7 @@ import math
 import os
 import random
 import re
+import sys
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -408,6 +409,9 @@ class Client:
         The worker outlasts any outage. It raises Error if the nodes reject it, or if the handlers in
         all its slots have outlived their timeouts by 60 s.
 
+        Call work under if __name__ == "__main__". A process pool may import the script again, and
+        during that import work raises Error.
+
         Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
         shutdown_timeout, lease and name have no effect, and a process may call work only once.
         """
@@ -563,6 +567,11 @@ class Client:
                 raise
 
     def _new_worker(self, config: _WorkerConfig, new_runner: _NewRunner) -> _Worker | _HandlerProcess:
+        if _is_multiprocessing_import():
+            raise Error(
+                "cannot start a worker while multiprocessing imports this script for a child process; "
+                'call work or work_async under if __name__ == "__main__":'
+            )
         if connection := _HandlerProcess.take_socket():
             return _HandlerProcess(connection, config, new_runner)
         return _Worker(self, config, new_runner)
@@ -627,3 +636,13 @@ class Client:
 
 
 _SUBMIT_ARGUMENTS = frozenset(("kind", "data", *(Client.submit.__kwdefaults__ or ())))
+
+
+def _is_multiprocessing_import() -> bool:
+    """Report whether a spawned child or a fork server is still importing its parent's script."""
+    if "multiprocessing" not in sys.modules:  # it is slow to import
+        return False
+    import multiprocessing
+
+    # Process.start checks the same private flag, which is cleared before the child's target runs.
+    return getattr(multiprocessing.current_process(), "_inheriting", False)
