@@ -49,14 +49,14 @@ test("one slot runs jobs in order, although waiting jobs are released during a l
 });
 
 // It runs alone too, since it patches node:http.
-test("on Deno, a request on a reused connection ends", async (t) => {
+test("on Deno, a request on a reused connection ends", async (parent) => {
   // Deno 2.8 resends such a request instead of failing it. At a frozen node, no event follows.
   const { destroy } = http.ClientRequest.prototype;
-  t.mock.method(http.ClientRequest.prototype, "destroy", function (error) {
+  parent.mock.method(http.ClientRequest.prototype, "destroy", function (error) {
     return this.reusedSocket && !this.res ? this : destroy.call(this, error);
   });
   globalThis.Deno = {};
-  t.after(() => delete globalThis.Deno);
+  parent.after(() => delete globalThis.Deno);
 
   /** Returns a client with an idle connection to a proxy, which passes the next request to fault. */
   async function connect(t, fault, ...otherNodes) {
@@ -68,12 +68,12 @@ test("on Deno, a request on a reused connection ends", async (t) => {
     return { queue, job };
   }
 
-  await t.test("at the other node, if the first is frozen", { timeout: 60_000 }, async (t) => {
+  await parent.test("at the other node, if the first is frozen", { timeout: 60_000 }, async (t) => {
     const { queue } = await connect(t, () => true, node);
     assert.equal((await queue.submit("a")).state, "queued");
   });
 
-  await t.test("when it is aborted", { timeout: 60_000 }, async (t) => {
+  await parent.test("when it is aborted", { timeout: 60_000 }, async (t) => {
     const stop = new AbortController();
     const { queue, job } = await connect(t, () => {
       stop.abort();
@@ -82,7 +82,7 @@ test("on Deno, a request on a reused connection ends", async (t) => {
     await assert.rejects(queue.wait(job, { signal: stop.signal }), { name: "AbortError" });
   });
 
-  await t.test("on a new connection, if the node has closed the old one", { timeout: 60_000 }, async (t) => {
+  await parent.test("on a new connection, if the node has closed the old one", { timeout: 60_000 }, async (t) => {
     const { queue, job } = await connect(t, (response) => response.destroy());
     assert.equal((await queue.get(job)).id, job.id);
   });
