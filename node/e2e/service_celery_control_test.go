@@ -3,6 +3,8 @@
 package e2e
 
 import (
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
@@ -14,6 +16,22 @@ func TestCelery_channelsCarryCommandsAndEvents(t *testing.T) {
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_channels")
+}
+
+func TestCelery_revokesAcrossTokens(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	p := idleClosedPair(t)
+	service := harness.Command(t, "token", "create", "--keys", p.keys, "--role", "client", "--name", "service",
+		"--serves", "celery.celery", "--serves", "celery-revoked", "--serves", "celery-control")
+	site := newCelerySite(t, "WORKMANAGER_NODE=https://"+p.addr["a"], "WORKMANAGER_CA="+filepath.Join(p.keys, "ca.crt"),
+		"WORKMANAGER_TOKEN="+p.made.Tokens["client"], "SITE_TOKEN_OPERATOR="+p.made.Tokens["operator"],
+		"SITE_TOKEN_SERVICE="+strings.TrimSpace(service.Out.String()))
+
+	p.flags = []string{"--workers", "0"}
+	p.a, p.b = p.up("a"), p.up("b")
+	p.inStep()
+	site.unittest("test_tokens")
 }
 
 func TestCelery_workerExecutesCommands(t *testing.T) {

@@ -100,7 +100,7 @@ class Dispatcher:
 
     def _cancel(self, delivery: Delivery) -> None:
         try:
-            self._insist(delivery.job, "cancel it", lambda: clients.current().cancel(delivery.job.id))
+            self._insist(delivery.job, "cancel it", partial(_cancel_job, delivery.job))
         except Exception as error:
             delivery.leased.end(error)
         else:
@@ -185,6 +185,11 @@ class Dispatcher:
             return
         if delivery.job.name.partition(" ")[0] == delivery.envelope.task_id:  # an ID may contain a space
             delivery.checked_at = delivery.leased.checked_at
+
+        # A revocation makes a delayed job due, but another client's record is hidden from this worker.
+        may_be_early = _is_foreign(delivery.job) and delivery.envelope.payload["headers"].get("eta")
+        if may_be_early and self._has_state(delivery.envelope, states.REVOKED):
+            self._controller.add_revoked(delivery.envelope.task_id)
         self._after_check(delivery, partial(self._deliver, delivery))
 
     def _after_check(self, delivery: Delivery, proceed: Callable[[], None]) -> None:
@@ -200,7 +205,7 @@ class Dispatcher:
     def _discard(self, job: workmanager.Attempt, envelope: messages.Envelope) -> None:
         """Let Celery store REVOKED and end the task's chord. That needs no slot."""
         deliver = self._delivers.get(job.kind)
-        if deliver is None or self._has_succeeded(envelope):
+        if deliver is None or self._has_state(envelope, states.SUCCESS):
             return
         self._controller.add_revoked(envelope.task_id)
         try:
@@ -210,18 +215,18 @@ class Dispatcher:
 
     def _mark_revoked(self, delivery: Delivery) -> None:
         """Let Celery discard the task, unless its ID has a stored success, which REVOKED would replace."""
-        if self._has_succeeded(delivery.envelope):
+        if self._has_state(delivery.envelope, states.SUCCESS):
             may_have_run = delivery.job.attempt > 1 or delivery.failure
             delivery.is_discarded = not may_have_run  # the success is that of another job with this ID
             delivery.settle(_SUCCEEDED)
         else:
             self._controller.add_revoked(delivery.envelope.task_id)
 
-    def _has_succeeded(self, envelope: messages.Envelope) -> bool:
-        """Like TaskRequest.has_succeeded. Celery discards a revoked task before it announces the request."""
+    def _has_state(self, envelope: messages.Envelope, state: str) -> bool:
+        """Report whether the result backend has this state. Celery announces no request for a revoked task."""
         try:
             task = self._controller.app.tasks[envelope.payload["headers"]["task"]]
-            return bool(task.backend.get_state(envelope.task_id) == states.SUCCESS)
+            return bool(task.backend.get_state(envelope.task_id) == state)
         except Exception:  # the task is unknown, or its backend is absent or down
             return False
 
@@ -326,6 +331,20 @@ def _continue_in_thread(delivery: Delivery, step: Callable[[], None]) -> None:
             delivery.settle(error)
 
     _start_thread(run)
+
+
+def _is_foreign(job: workmanager.Attempt) -> bool:
+    """Report whether a job is another client's. Every task has a label, which a token with --serves does not get."""
+    return not job.label
+
+
+def _cancel_job(job: workmanager.Attempt) -> None:
+    """Cancel a job, unless it is another client's and the nodes refuse."""
+    try:
+        clients.current().cancel(job.id)
+    except workmanager.Error as error:
+        if error.status not in private.GONE_STATUSES or not _is_foreign(job):
+            raise
 
 
 def _is_cancelled(job: workmanager.Attempt) -> bool:

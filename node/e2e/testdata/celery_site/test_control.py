@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import socket
 import subprocess
 import sys
 import time
@@ -243,7 +244,8 @@ class ControlTest(unittest.TestCase):
         queue = rated_queue()
         task_ids = [nothing.apply_async(queue=queue, ignore_result=ignores).id for ignores in (False, False, True)]
         app.backend.mark_as_revoked(task_ids[1])
-        with mock.patch.object(app.backend, "mark_as_revoked", side_effect=OSError), self.assertLogs(control.log):
+        failing = mock.patch.object(type(app.backend), "mark_as_revoked", side_effect=OSError)
+        with failing, self.assertLogs("workmanager.celery"):
             revoke(task_ids)
         self.assertEqual(job_states(*task_ids), ["queued", "cancelled", "cancelled"])
 
@@ -292,6 +294,24 @@ class ControlTest(unittest.TestCase):
         result = nothing.apply_async(queue="unread")
         code = f"import celery; celery.Celery(broker='workmanager.celery://').control.revoke({result.id!r})"
         self.assertEqual(subprocess.check_output([sys.executable, "-c", code], stderr=subprocess.STDOUT), b"")
+
+    def test_revoke_warns_once_and_exits_if_the_backend_is_down(self) -> None:
+        code = """if True:
+            import celery, sys, workmanager_celery.results
+            workmanager_celery.results._TIMEOUT = 0.2
+            app = celery.Celery(broker="workmanager.celery://", backend=sys.argv[1], result_backend_always_retry=True)
+            app.control.revoke(sys.argv[2:])
+        """
+        for fault in "refusing", "silent":
+            task_ids = [f"{fault}-{n}" for n in range(200)]
+            with self.subTest(fault), socket.socket() as backend:
+                backend.bind(("127.0.0.1", 0))
+                if fault == "silent":
+                    backend.listen()
+                command = [sys.executable, "-c", code, f"redis://127.0.0.1:{backend.getsockname()[1]}", *task_ids]
+                output = subprocess.check_output(command, stderr=subprocess.STDOUT, text=True, timeout=30)
+                self.assertEqual(output.count("cannot store REVOKED"), 1, output)
+                self.assert_recorded(fault, task_ids)
 
     def test_revoke_of_a_leased_task_that_waits(self) -> None:
         result = nothing.delay("hold")
