@@ -187,8 +187,8 @@ class Dispatcher:
             delivery.checked_at = delivery.leased.checked_at
 
         # A revocation makes a delayed job due, but another client's record is hidden from this worker.
-        may_be_early = _is_foreign(delivery.job) and delivery.envelope.payload["headers"].get("eta")
-        if may_be_early and self._has_state(delivery.envelope, states.REVOKED):
+        may_be_revoked = delivery.envelope.is_early and _is_foreign(delivery.job)
+        if may_be_revoked and self._has_state(delivery.envelope, states.REVOKED):
             self._controller.add_revoked(delivery.envelope.task_id)
         self._after_check(delivery, partial(self._deliver, delivery))
 
@@ -335,7 +335,7 @@ def _continue_in_thread(delivery: Delivery, step: Callable[[], None]) -> None:
 
 def _is_foreign(job: workmanager.Attempt) -> bool:
     """Report whether a job is another client's. Every task has a label, which a token with --serves does not get."""
-    return not job.label
+    return not job.label and not job.name.startswith(lost.FOLLOW_UP_PREFIX)
 
 
 def _cancel_job(job: workmanager.Attempt) -> None:

@@ -22,6 +22,7 @@ from . import clients, private
 
 log = logging.getLogger("workmanager.celery")
 
+FOLLOW_UP_PREFIX = "failure of "  # begins the name of a follow-up job
 _HINT = "the job may be killing its worker"  # LossHint in jobs/attempts.go
 _INTERVAL = 30.0  # seconds between looks, on average
 _RELIST_INTERVAL = 600.0  # seconds; the last list may have come from a node that was behind
@@ -76,7 +77,8 @@ def _follow_up_input(job: workmanager.Job) -> bytes:
 
 def _submit_follow_up(job: workmanager.Job) -> None:
     key = f"celery-lost:{job['id']}:{job['tries'][-1]['at']}"
-    clients.current().submit(job["kind"], _follow_up_input(job), key=key, name=f"failure of {job['id']}", priority=9)
+    name = FOLLOW_UP_PREFIX + job["id"]
+    clients.current().submit(job["kind"], _follow_up_input(job), key=key, name=name, priority=9)
 
 
 def abandoned_id(job: workmanager.Attempt) -> str | None:

@@ -34,6 +34,8 @@ class Envelope(NamedTuple):
     sent_at: datetime
     tag: str
     """The payload's delivery tag, which no other delivery has."""
+    is_early: bool = False
+    """The job was rescheduled, and is due before its task's eta."""
 
 
 def kind_of(queue: str) -> str:
@@ -117,10 +119,13 @@ def decode(job: workmanager.Attempt) -> Envelope:
         headers, properties = payload["headers"], payload["properties"]
         properties["delivery_tag"] = tag
         properties["delivery_info"]["redelivered"] = job.attempt > 1
+
+        is_early = False
         if headers.get("eta"):
-            # The job is due, perhaps because it was rescheduled. Celery must not hold it.
-            headers["eta"] = min(_parse_time(headers["eta"]), datetime.now(timezone.utc)).isoformat()
-        return Envelope(payload, str(headers["id"]), _parse_time(payload.pop("sent_at")), tag)
+            eta, now = _parse_time(headers["eta"]), datetime.now(timezone.utc)
+            is_early = now < eta
+            headers["eta"] = min(eta, now).isoformat()  # the job is due, so Celery must not hold it
+        return Envelope(payload, str(headers["id"]), _parse_time(payload.pop("sent_at")), tag, is_early)
     except (ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         problem = f"{type(error).__name__}: {error}"
         raise ValueError(f"the input is not a Celery message ({problem}); send tasks through Celery") from error

@@ -66,11 +66,15 @@ def _call(app: Celery, function: Callable[[], Any]) -> Any:
         return function()
 
     future: Future[Any] = Future()
-    _start_thread(os.getpid()).put((future, function))
+    calls = _start_thread(os.getpid())
+    calls.put((future, function))
     try:
         return future.result(_TIMEOUT)
     finally:
         future.cancel()
+        if future.running():  # it may never return, so later calls get a new thread and connection
+            _start_thread.cache_clear()
+            calls.put(None)
 
 
 @functools.cache

@@ -7,6 +7,7 @@ import os
 import socket
 import subprocess
 import sys
+import threading
 import time
 import unittest
 from collections.abc import Iterator
@@ -17,7 +18,7 @@ import support
 import workmanager
 from celery import Task, chord, group, signals, uuid
 from kombu.exceptions import OperationalError
-from workmanager_celery import clients, control, messages, private
+from workmanager_celery import clients, control, messages, private, results
 
 app = support.make_app("test_control", task_default_queue="control")
 client = workmanager.Client(os.environ["WORKMANAGER_NODE"])
@@ -312,6 +313,17 @@ class ControlTest(unittest.TestCase):
                 output = subprocess.check_output(command, stderr=subprocess.STDOUT, text=True, timeout=30)
                 self.assertEqual(output.count("cannot store REVOKED"), 1, output)
                 self.assert_recorded(fault, task_ids)
+
+    def test_revoke_stores_the_state_although_an_earlier_call_hangs(self) -> None:
+        released = threading.Event()
+        self.addCleanup(released.set)
+        hanging = mock.patch.object(results, "_store", side_effect=lambda *_: released.wait())
+        with hanging, mock.patch.object(results, "_TIMEOUT", 0.2), self.assertLogs("workmanager.celery"):
+            app.control.revoke(uuid())
+
+        task_id = uuid()
+        app.control.revoke(task_id)
+        self.assertEqual(app.AsyncResult(task_id).state, "REVOKED")
 
     def test_revoke_of_a_leased_task_that_waits(self) -> None:
         result = nothing.delay("hold")
