@@ -11,7 +11,6 @@ import (
 	"workmanager/jobs/store"
 	"workmanager/node"
 	"workmanager/node/nodetest"
-	"workmanager/node/queue"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -44,7 +43,7 @@ func startPair(t *testing.T) *pair {
 		c.Name, c.Gossip, c.Join = "b", jobstest.ReserveAddr(t), []string{p.here.GossipAddr()}
 	})
 	jobstest.Eventually(t, "the nodes are in sync", func() bool {
-		return p.here.queue().Pair().Unsynced() == "" && p.peer.queue().Pair().Unsynced() == ""
+		return p.here.Queue().Pair().Unsynced() == "" && p.peer.Queue().Pair().Unsynced() == ""
 	})
 	p.client = &client.Client{URLs: []string{p.here.url}}
 	t.Cleanup(p.client.Close)
@@ -53,13 +52,8 @@ func startPair(t *testing.T) *pair {
 	return p
 }
 
-func (n testNode) queue() *queue.Queue {
-	//lint:ignore SA1019 the tests inspect stored rows, which the API does not show
-	return n.Queue()
-}
-
 func (n testNode) store() *store.Store {
-	committer, _ := n.queue().Shared()
+	committer, _ := n.Queue().Shared()
 	return committer.Store
 }
 
