@@ -89,31 +89,35 @@ var valueNames = [numFields][]string{
 }
 
 // fullSteps has, by field, the step that is as large as the field's whole range, and the one value that it matches.
-// crontab accepts such a step and the go-cron library does not.
+// crontab accepts such a step and the go-cron library's standard parser does not.
 var fullSteps = map[int]struct{ step, value string }{
 	minuteField: {"*/60", "0"}, hourField: {"*/24", "0"}, monthField: {"*/12", "1"},
 }
+
+// fieldBounds has the lowest and the highest value of each field.
+var fieldBounds = [numFields]struct{ low, high int }{{0, 59}, {0, 23}, {1, 31}, {1, 12}, {0, 7}}
 
 func parseExpr(expr string) (*gocron.SpecSchedule, error) {
 	fields, err := splitFields(expr)
 	if err != nil {
 		return nil, err
 	}
+
+	var bits [numFields]uint64
 	for i, field := range fields {
 		if full, ok := fullSteps[i]; ok && field == full.step {
-			fields[i] = full.value
+			field = full.value
 		}
-		if err := checkField(i, fields[i]); err != nil {
+		if bits[i], err = parseField(i, field); err != nil {
 			return nil, fmt.Errorf("%s: %w", fieldNames[i], err)
 		}
 	}
-	parsed, err := gocron.ParseStandard(strings.Join(fields, " "))
-	if err != nil {
-		return nil, err
+
+	spec := &gocron.SpecSchedule{
+		Second: 1 << 0, Minute: bits[minuteField], Hour: bits[hourField],
+		Dom: bits[dayField], Month: bits[monthField], Dow: bits[weekdayField],
+		Location: time.UTC, MaxSearchYears: searchYears,
 	}
-	spec := parsed.(*gocron.SpecSchedule) //nolint:forcetypeassert // only descriptors have other types
-	spec.Location = time.UTC
-	spec.MaxSearchYears = searchYears
 	// As in crontab, a date need match only one of the day of the month and the day of the week. If either field
 	// starts with a star, the date must match both.
 	spec.DowOrDom = fields[dayField][0] != '*' && fields[weekdayField][0] != '*'
@@ -147,36 +151,87 @@ func splitFields(expr string) ([]string, error) {
 // range, and the /step.
 var listItem = lazyregexp.New(`^(?:[*?]|(\d+|[a-z]{3})(?:-(\d+|[a-z]{3}))?)(/\d+)?$`)
 
-// checkField checks the i-th field on its own, since the library's errors name no field. It also rejects
-// what the library would accept with an unexpected meaning, such as "*-5", ",", "70-5" and "fri-mon/2".
-func checkField(i int, field string) error {
-	names := valueNames[i]
+// parseField returns the bit set of the i-th field. The library parses each item on its own, since its errors name no field.
+func parseField(i int, field string) (uint64, error) {
+	var all uint64
 	for item := range strings.SplitSeq(field, ",") {
-		m := listItem.FindStringSubmatch(item)
-		if m == nil {
-			return fmt.Errorf("%q is not *, a number, a name of three letters or a range, with an optional /step", jobs.Clip(item))
+		if err := checkItem(item, valueNames[i]); err != nil {
+			return 0, err
 		}
-		if err := cmp.Or(checkValue(m[1], names), checkValue(m[2], names)); err != nil {
-			return err
+		bits, ok := parseOverflow(i, item)
+		if !ok {
+			var err error
+			if bits, err = parseItem(i, item); err != nil {
+				return 0, err
+			}
 		}
-		first, firstErr := strconv.Atoi(m[1])
-		last, lastErr := strconv.Atoi(m[2])
-		isNumeric := firstErr == nil && lastErr == nil
-		if isNumeric && first > last {
-			return fmt.Errorf("the range %q descends; write it as two ranges", item)
-		}
-		if m[2] != "" && (firstErr == nil) != (lastErr == nil) {
-			return fmt.Errorf("the range %q mixes a name and a number", item)
-		}
-		wraps := m[2] != "" && slices.Index(names, m[1]) > slices.Index(names, m[2])
-		if wraps && m[3] != "" {
-			return fmt.Errorf("the range %q wraps around and has a step; write it as a list", item)
-		}
+		all |= bits
 	}
+
+	// A day field may match nothing if the other one matches.
+	if all == 0 && i != dayField && i != weekdayField {
+		return 0, fmt.Errorf("%q starts above the maximum, %d", jobs.Clip(field), fieldBounds[i].high)
+	}
+	return all, nil
+}
+
+// parseItem returns the library's bit set for one item of the i-th field.
+func parseItem(i int, item string) (uint64, error) {
 	alone := slices.Repeat([]string{"*"}, numFields)
-	alone[i] = field
-	_, err := gocron.ParseStandard(strings.Join(alone, " "))
-	return err
+	alone[i] = item
+	parsed, err := gocron.ParseStandard(strings.Join(alone, " "))
+	if err != nil {
+		return 0, err
+	}
+	spec := parsed.(*gocron.SpecSchedule) //nolint:forcetypeassert // only descriptors have other types
+	return [numFields]uint64{spec.Minute, spec.Hour, spec.Dom, spec.Month, spec.Dow}[i], nil
+}
+
+// parseOverflow parses an item "N/step" whose N is above the field's maximum, exactly as release 0.12.0 does. The library
+// rejects such items, but stored schedules may have them. N wraps around once, so the minutes "60/15" are "0/15".
+// An N that is still too high matches nothing.
+func parseOverflow(i int, item string) (bits uint64, ok bool) {
+	low, high := fieldBounds[i].low, fieldBounds[i].high
+	firstText, stepText, _ := strings.Cut(item, "/")
+	first, firstErr := strconv.Atoi(firstText)
+	step, stepErr := strconv.Atoi(stepText)
+	if firstErr != nil || stepErr != nil || first <= high || step == 0 {
+		return 0, false
+	}
+
+	first -= high - low + 1
+	if first > high {
+		return 0, first > high+1 || step == 1
+	}
+	bits, err := parseItem(i, fmt.Sprintf("%d/%d", first, step))
+	return bits, err == nil
+}
+
+// checkItem rejects what the library would accept with an unexpected meaning, such as "*-5", "" and "50-5". It also
+// rejects "fri-mon/2", whose meaning depends on the library's version.
+func checkItem(item string, names []string) error {
+	m := listItem.FindStringSubmatch(item)
+	if m == nil {
+		return fmt.Errorf("%q is not *, a number, a name of three letters or a range, with an optional /step", jobs.Clip(item))
+	}
+	if err := cmp.Or(checkValue(m[1], names), checkValue(m[2], names)); err != nil {
+		return err
+	}
+
+	first, firstErr := strconv.Atoi(m[1])
+	last, lastErr := strconv.Atoi(m[2])
+	isNumeric := firstErr == nil && lastErr == nil
+	if isNumeric && first > last {
+		return fmt.Errorf("the range %q descends; write it as two ranges", item)
+	}
+	if m[2] != "" && (firstErr == nil) != (lastErr == nil) {
+		return fmt.Errorf("the range %q mixes a name and a number", item)
+	}
+	wraps := m[2] != "" && slices.Index(names, m[1]) > slices.Index(names, m[2])
+	if wraps && m[3] != "" {
+		return fmt.Errorf("the range %q wraps around and has a step; write it as a list", item)
+	}
+	return nil
 }
 
 // checkValue returns an error if value is a name, but not one of names.

@@ -2,6 +2,7 @@ package cron_test
 
 import (
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -49,6 +50,10 @@ func TestNext(t *testing.T) {
 		{"0 0 29 2 *", "UTC", "2096-03-01T00:00Z", "02-29T00:00Z"},
 		{"0 12 * * *", "Europe/Berlin", "2040-12-30T13:00Z", "12-31T12:00+01:00 01-01T12:00+01:00"},
 		{"@hourly", "Europe/Berlin", "2040-12-31T10:00Z", "12-31T12:00+01:00"},
+		// A step's start above the maximum wraps around once, and otherwise matches nothing.
+		{"60/25 * * * *", "UTC", thursday, "01-01T00:25Z 01-01T00:50Z 01-01T01:00Z"},
+		{"0 5,99/2 * * *", "UTC", thursday, "01-01T05:00Z 01-02T05:00Z"},
+		{"0 0 3 * 99/2", "UTC", thursday, "01-03T00:00Z 02-03T00:00Z"},
 		// The clock skips an hour, half an hour, midnight and a day.
 		{"30 2 * * *", "Europe/Berlin", "2026-03-28T12:00Z", "03-29T03:00+02:00 03-30T02:30+02:00"},
 		{"0,30 2,3 * * *", "Europe/Berlin", "2026-03-28T12:00Z", "03-29T03:00+02:00 03-29T03:30+02:00"},
@@ -85,7 +90,7 @@ func TestParse_refusesWithFieldAndExample(t *testing.T) {
 		"", "* * * *", "0 * * * * *", "@every 5m", "@reboot", "@manual", "TZ=UTC * * * *", "CRON_TZ=UTC 0 0 * * *", "0 0 30 2 *", "0 0 31 4,6 *",
 		"60 * * * *", "* 24 * * *", "* * 0 * *", "* * * 13 *", "* * * * 8", "*/0 * * * *", "*/90 * * * *", ", * * * *", "1,,2 * * * *", "*-5 * * * *",
 		"61-5 * * * *", "-1 * * * *", "0 0 L * *", "0 0 * * 1#2", "H * * * *", "0 0 * 99-feb *", "0 0 * mon *", "99999999999999999999 * * * *",
-		"0 0 * * fri-mon/2", "0 0 * * tue-sun/2", // the library would count Sunday twice
+		"0 0 * * fri-mon/2", "0 0 * * tue-sun/2", "200/2 * * * *", "60/0 * * * *",
 	} {
 		check(expr, "UTC", "cron")
 	}
@@ -99,6 +104,66 @@ func TestParse_refusesWithFieldAndExample(t *testing.T) {
 	}
 	for _, zone := range []string{"", "Local", "localtime", "right/UTC", "Berlin", "Europe", "Europe//Berlin", "+02:00", "../UTC", "/etc/localtime"} {
 		check("@daily", zone, "zone")
+	}
+}
+
+// fieldItems returns items for a field whose maximum is last, both valid and invalid.
+func fieldItems(last int, names []string) []string {
+	values := slices.Clone(names)
+	for _, n := range []int{0, 1, last / 2, last - 1, last, last + 1, last + 2, 2 * last, 2*last + 1, 2*last + 2, 2*last + 3} {
+		values = append(values, fmt.Sprint(n))
+	}
+	ranges := append([]string{"*", "?"}, values...)
+	for _, from := range values {
+		for _, to := range values {
+			ranges = append(ranges, from+"-"+to)
+		}
+	}
+
+	var items []string
+	for _, r := range ranges {
+		items = append(items, r)
+		for _, step := range []int{0, 1, 2, 3, last, last + 1} {
+			items = append(items, fmt.Sprintf("%s/%d", r, step))
+		}
+	}
+	return items
+}
+
+// Stored schedules must keep their times, and the nodes of a pair must agree during an upgrade, whatever go-cron changes.
+// Each digest covers which expressions release 0.12.0 accepts, and their first slots. The library sees only UTC.
+func TestParse_agreesWithRelease012(t *testing.T) {
+	start := mustTime(t, "2027-12-31T23:59Z")
+	for _, c := range []struct {
+		formats []string
+		last    int
+		names   string
+		want    string
+	}{
+		{[]string{"%s,7 0 * * *"}, 59, "", "2fa95202"},
+		{[]string{"0 %s,7 * * *"}, 23, "", "59330129"},
+		{[]string{"0 0 %s,7 * *", "0 0 %s * mon"}, 31, "", "c00576fb"},
+		{[]string{"0 0 1 %s,7 *"}, 12, "jan feb nov dec", "f263c720"},
+		{[]string{"0 0 * * %s,3", "0 0 13 * %s"}, 7, "sun mon fri sat", "6dcc481f"},
+	} {
+		digest := crc32.NewIEEE()
+		for _, item := range fieldItems(c.last, strings.Fields(c.names)) {
+			for _, format := range c.formats {
+				expr := fmt.Sprintf(format, item)
+				calendar, err := cron.Parse(expr, "UTC")
+				if err != nil {
+					continue
+				}
+				at := start
+				for range c.last + 2 {
+					at = calendar.Next(at).At
+					fmt.Fprintln(digest, expr, at.Unix())
+				}
+			}
+		}
+		if got := fmt.Sprintf("%08x", digest.Sum32()); got != c.want {
+			t.Errorf("slots of %q: got digest %s, want %s", c.formats, got, c.want)
+		}
 	}
 }
 
