@@ -83,7 +83,7 @@ func submissions(n int) iter.Seq[client.Submission] {
 
 func newBatchNode(t *testing.T, cutAfter func(int) int) (*batchNode, string) {
 	b := &batchNode{accepted: map[string]int{}, cutAfter: cutAfter}
-	s := httptest.NewServer(b)
+	s := httptest.NewServer(withHealth(b))
 	t.Cleanup(s.Close)
 	return b, s.URL
 }

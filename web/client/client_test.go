@@ -139,13 +139,23 @@ func enqueue(t *testing.T, c *client.Client, data string) (jobs.ID, error) {
 	return id, err
 }
 
+// withHealth answers health probes, and passes other requests to h. In real time, any delay can cause a probe.
+// So a test with two nodes that respond needs a synctest bubble, where only a node that waits counts as hung.
+func withHealth(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/healthz" {
+			h.ServeHTTP(w, r)
+		}
+	})
+}
+
 // dead is an address where nobody listens.
 func dead(t *testing.T) string { return "http://" + jobstest.ReserveAddr(t) }
 
 func TestFailover(t *testing.T) {
 	t.Run("to_the_second_node_when_the_first_is_away", func(t *testing.T) {
 		live := &record{f: func(_ int, w http.ResponseWriter, _ *http.Request) { accept(w) }}
-		s := httptest.NewServer(live)
+		s := httptest.NewServer(withHealth(live))
 		defer s.Close()
 		c := &client.Client{URLs: []string{dead(t), s.URL}}
 		defer c.Close()
@@ -181,27 +191,31 @@ func TestFailover(t *testing.T) {
 	}
 
 	t.Run("to_the_second_node_when_the_disk_of_the_first_is_full_or_it_is_broken", func(t *testing.T) {
-		for _, status := range []int{500, 507} {
-			first := &record{f: func(_ int, w http.ResponseWriter, _ *http.Request) { refuse(w, status, jobs.CodeDiskFull, "") }}
-			second := &record{f: func(_ int, w http.ResponseWriter, _ *http.Request) { accept(w) }}
-			c := &client.Client{URLs: []string{"http://a", "http://b"}, HTTP: &http.Client{Transport: inProcess{"a": first, "b": second}}}
-			if _, err := enqueue(t, c, "hello"); err != nil {
-				t.Errorf("status %d at the first node: %v", status, err)
+		synctest.Test(t, func(t *testing.T) {
+			for _, status := range []int{500, 507} {
+				first := &record{f: func(_ int, w http.ResponseWriter, _ *http.Request) { refuse(w, status, jobs.CodeDiskFull, "") }}
+				second := &record{f: func(_ int, w http.ResponseWriter, _ *http.Request) { accept(w) }}
+				c := &client.Client{URLs: []string{"http://a", "http://b"}, HTTP: &http.Client{Transport: inProcess{"a": first, "b": second}}}
+				if _, err := enqueue(t, c, "hello"); err != nil {
+					t.Errorf("status %d at the first node: %v", status, err)
+				}
 			}
-		}
+		})
 	})
 
 	t.Run("keeps_the_path_below_which_a_node_is_served", func(t *testing.T) {
-		second := &record{f: func(_ int, w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path != "/under/enqueue" || r.URL.Query().Get("iterations") != "5" || r.Host != "b" {
-				t.Errorf("the second node was asked for %s of %s", r.URL, r.Host)
+		synctest.Test(t, func(t *testing.T) {
+			second := &record{f: func(_ int, w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path != "/under/enqueue" || r.URL.Query().Get("iterations") != "5" || r.Host != "b" {
+					t.Errorf("the second node was asked for %s of %s", r.URL, r.Host)
+				}
+				accept(w)
+			}}
+			c := &client.Client{URLs: []string{"http://a/other/", "http://b/under"}, HTTP: &http.Client{Transport: inProcess{"b": second}}}
+			if _, err := enqueue(t, c, "hello"); err != nil {
+				t.Fatal(err)
 			}
-			accept(w)
-		}}
-		c := &client.Client{URLs: []string{"http://a/other/", "http://b/under"}, HTTP: &http.Client{Transport: inProcess{"b": second}}}
-		if _, err := enqueue(t, c, "hello"); err != nil {
-			t.Fatal(err)
-		}
+		})
 	})
 }
 

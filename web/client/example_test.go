@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net/http/httptest"
 	"os"
 	"slices"
 	"sync"
@@ -32,13 +31,11 @@ func startNode(workers int) (url string, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
-	server := httptest.NewServer(n.Handler())
-	return server.URL, func() {
+	return "http://" + n.Addr(), func() {
 		cancel()
 		if err := <-done; err != nil {
 			panic(err)
 		}
-		server.Close()
 		os.RemoveAll(dir) //nolint:errcheck // best effort
 	}
 }

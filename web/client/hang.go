@@ -32,9 +32,6 @@ const (
 	healthPath = "healthz"
 )
 
-// scheduleProbe is a variable for tests.
-var scheduleProbe = time.AfterFunc
-
 var errNodeHung = errors.New("node accepts connections but does not respond, while another node does")
 
 // hangDetector is a transport that cancels requests to a hung node.
@@ -54,7 +51,7 @@ func (c *Client) withHangDetector(h *http.Client) *http.Client {
 
 func (w *hangDetector) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(req.Context())
-	timer := scheduleProbe(probeAfter, func() { w.probe(ctx, req.URL, cancel) })
+	timer := time.AfterFunc(probeAfter, func() { w.probe(ctx, req.URL, cancel) })
 	stop := func() {
 		timer.Stop()
 		cancel(nil)

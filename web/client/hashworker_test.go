@@ -339,31 +339,33 @@ func TestWorker_asks_both_of_a_broken_pair(t *testing.T) {
 }
 
 func TestWorker_takesJobsFromBothNodesThatAreApart(t *testing.T) {
-	c, n := newWorkerClient("a", "b")
-	var waits []float64
-	for i, name := range []string{"a", "b"} {
-		serve := leaser(byte(i + 1))
-		n.set(name, func(r *http.Request, body []byte) (int, any) {
-			status, reply := serve(r, body)
-			if leases, ok := reply.(api.LeaseReply); ok {
-				var asked api.LeaseRequest
-				jobstest.Check(t, json.Unmarshal(body, &asked))
-				waits = append(waits, asked.Wait)
-				leases.Apart = true
-				return status, leases
-			}
-			return status, reply
-		})
-	}
-	for range 2 {
-		jobstest.Must(c.Report(t.Context(), someWorker, reportOn(mustLease(t, c))))
-	}
-	if got := n.since(); !slices.Equal(got, []string{"a", "a", "b", "b"}) {
-		t.Errorf("asked %v, want a lease and its report at each node", got)
-	}
-	if !slices.Equal(waits, []float64{1, 0}) {
-		t.Errorf("waited for %v s, want no wait while the other node has jobs", waits)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, n := newWorkerClient("a", "b")
+		var waits []float64
+		for i, name := range []string{"a", "b"} {
+			serve := leaser(byte(i + 1))
+			n.set(name, func(r *http.Request, body []byte) (int, any) {
+				status, reply := serve(r, body)
+				if leases, ok := reply.(api.LeaseReply); ok {
+					var asked api.LeaseRequest
+					jobstest.Check(t, json.Unmarshal(body, &asked))
+					waits = append(waits, asked.Wait)
+					leases.Apart = true
+					return status, leases
+				}
+				return status, reply
+			})
+		}
+		for range 2 {
+			jobstest.Must(c.Report(t.Context(), someWorker, reportOn(mustLease(t, c))))
+		}
+		if got := n.since(); !slices.Equal(got, []string{"a", "a", "b", "b"}) {
+			t.Errorf("asked %v, want a lease and its report at each node", got)
+		}
+		if !slices.Equal(waits, []float64{1, 0}) {
+			t.Errorf("waited for %v s, want no wait while the other node has jobs", waits)
+		}
+	})
 }
 
 func TestWorker_rarelyVisitsASlowNodeWhileItsOwnHasJobs(t *testing.T) {
@@ -408,29 +410,31 @@ func TestWorker_largeReportIsNotResentAfterATimeout(t *testing.T) {
 }
 
 func TestWorker_errors_come_back(t *testing.T) {
-	c, n := newWorkerClient("a", "b")
-	n.set("a", func(*http.Request, []byte) (int, any) {
-		return 422, api.Problem{Title: "no", Status: 422, Detail: "jobs: 0 is less than 1", Code: "invalid", Errors: []api.FieldError{{Loc: []string{"body", "jobs"}, Msg: "0 is less than 1", Type: "value_error.number"}}}
+	synctest.Test(t, func(t *testing.T) {
+		c, n := newWorkerClient("a", "b")
+		n.set("a", func(*http.Request, []byte) (int, any) {
+			return 422, api.Problem{Title: "no", Status: 422, Detail: "jobs: 0 is less than 1", Code: "invalid", Errors: []api.FieldError{{Loc: []string{"body", "jobs"}, Msg: "0 is less than 1", Type: "value_error.number"}}}
+		})
+		n.set("b", leaser(2))
+		_, err := c.Lease(t.Context(), someWorker, jobs.Capacity{})
+		e, ok := errors.AsType[*jobs.Error](err)
+		if !ok || e.Code != jobs.CodeInvalid || e.Msg != "jobs: 0 is less than 1" || len(e.Problems) != 1 {
+			t.Errorf("Lease = %#v, want the error that was sent", err)
+		}
+		if got := n.since(); !slices.Equal(got, []string{"a"}) {
+			t.Errorf("asked %v: the other would say the same", got)
+		}
+		n.set("a", refuses(503, jobs.CodeStopping))
+		n.set("b", nil)
+		if _, err := c.Report(t.Context(), someWorker, reportOn(jobs.Lease{})); jobs.CodeOf(err) != jobs.CodeStopping {
+			t.Errorf("Report = %v, want what the one node said", err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := c.Lease(ctx, someWorker, jobs.Capacity{}); !errors.Is(err, context.Canceled) {
+			t.Errorf("Lease with a context that is done = %v", err)
+		}
 	})
-	n.set("b", leaser(2))
-	_, err := c.Lease(t.Context(), someWorker, jobs.Capacity{})
-	e, ok := errors.AsType[*jobs.Error](err)
-	if !ok || e.Code != jobs.CodeInvalid || e.Msg != "jobs: 0 is less than 1" || len(e.Problems) != 1 {
-		t.Errorf("Lease = %#v, want the error that was sent", err)
-	}
-	if got := n.since(); !slices.Equal(got, []string{"a"}) {
-		t.Errorf("asked %v: the other would say the same", got)
-	}
-	n.set("a", refuses(503, jobs.CodeStopping))
-	n.set("b", nil)
-	if _, err := c.Report(t.Context(), someWorker, reportOn(jobs.Lease{})); jobs.CodeOf(err) != jobs.CodeStopping {
-		t.Errorf("Report = %v, want what the one node said", err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := c.Lease(ctx, someWorker, jobs.Capacity{}); !errors.Is(err, context.Canceled) {
-		t.Errorf("Lease with a context that is done = %v", err)
-	}
 }
 
 // What nodes want of the worker comes with their answers: it drains if either

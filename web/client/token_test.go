@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -113,17 +114,23 @@ func TestRenewToken_batch(t *testing.T) {
 }
 
 func TestOldNode_orderDoesNotMatter(t *testing.T) {
-	old := startServer(t, func(w http.ResponseWriter, _ *http.Request) { writeProblem(w, http.StatusNotFound, jobs.CodeNoRoute) })
-	current := startServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") })
-	for _, urls := range [][]string{{old, current}, {current, old}, {old}} {
-		c := &client.Client{URLs: urls}
-		defer c.Close()
-		works := len(urls) == 2
-		if _, err := c.Programs(t.Context()); (err == nil) != works {
-			t.Errorf("Programs at %v: %v", urls, err)
+	synctest.Test(t, func(t *testing.T) {
+		const old, current = "http://old:1", "http://current:1"
+		nodes := inProcess{
+			"old:1":     http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeProblem(w, http.StatusNotFound, jobs.CodeNoRoute) }),
+			"current:1": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") }),
 		}
-		if got, err := c.ProgramNodes(t.Context()); (err == nil) != works || works && !slices.Equal(got, []string{current}) {
-			t.Errorf("ProgramNodes of %v = %v, %v", urls, got, err)
+
+		for _, urls := range [][]string{{old, current}, {current, old}, {old}} {
+			c := &client.Client{URLs: urls, HTTP: &http.Client{Transport: nodes}}
+			defer c.Close()
+			works := len(urls) == 2
+			if _, err := c.Programs(t.Context()); (err == nil) != works {
+				t.Errorf("Programs at %v: %v", urls, err)
+			}
+			if got, err := c.ProgramNodes(t.Context()); (err == nil) != works || works && !slices.Equal(got, []string{current}) {
+				t.Errorf("ProgramNodes of %v = %v, %v", urls, got, err)
+			}
 		}
-	}
+	})
 }
