@@ -1,8 +1,6 @@
 package web_test
 
 import (
-	"bytes"
-	"compress/gzip"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -282,31 +280,23 @@ func TestLibraries(t *testing.T) {
 	}
 }
 
-// TestDashboard_is_small bounds what a browser loads for the page: 91 kB in
-// all, as a proxy or a client would compress it.
+// TestDashboard_is_small bounds what a browser loads for the page. It counts the bytes that a node sends, since
+// their compressed size, about 91 kB, depends on the compressor.
 func TestDashboard_is_small(t *testing.T) {
-	const most = 91_000
+	const most = 238_000
 	sum := 0
 	for _, name := range assetNames(t) {
 		switch path.Base(name) {
 		case "docs.html", "docs.js", "docs.css", "login.html", "login.js", "LICENSES.txt", "SHA256SUMS":
 			continue // other pages
 		}
-		text := readFile(t, "assets/"+name)
-		var b bytes.Buffer
-		z := gzip.NewWriter(&b)
-		if _, err := z.Write(text); err != nil {
-			t.Fatal(err)
-		}
-		if err := z.Close(); err != nil {
-			t.Fatal(err)
-		}
-		sum += b.Len()
+		sum += len(readFile(t, "assets/"+name))
 	}
+
 	if sum > most {
-		t.Errorf("the dashboard has %d bytes gzip, at most %d", sum, most)
+		t.Errorf("got %d bytes, want at most %d", sum, most)
 	}
-	t.Logf("the dashboard has %d bytes gzip", sum)
+	t.Logf("the dashboard has %d bytes", sum)
 }
 
 // TestDashboard_hangs_together holds what the scripts of the page draw to what a
