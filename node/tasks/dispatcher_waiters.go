@@ -153,7 +153,8 @@ type waitQueue struct {
 	isEmpty        bool        // no job was ready in the last round, nor has become ready since
 	isPolling      bool        // a timer will call notify
 
-	wakeTimer *time.Timer // calls notify after roundResult.wakeAfter; nil until needed
+	wakeTimer *time.Timer // calls wake after roundResult.wakeAfter; nil until needed
+	wakeAt    time.Time   // when wakeTimer is due; zero once it has fired
 }
 
 // schedule starts a round, unless endRound will. q.mu is held.
@@ -323,13 +324,28 @@ func (q *waitQueue) endRound(r *roundResult) {
 	}
 }
 
-// setWakeTimer calls notify after d, replacing any earlier timer. q.mu is held.
+// setWakeTimer calls notify after at most d. It never postpones the timer, which may be for an idle waiter that the
+// last round did not consider. q.mu is held.
 func (q *waitQueue) setWakeTimer(d time.Duration) {
+	at := time.Now().Add(d)
+	if !q.wakeAt.IsZero() && q.wakeAt.Before(at) {
+		return
+	}
+
+	q.wakeAt = at
 	if q.wakeTimer == nil {
-		q.wakeTimer = time.AfterFunc(d, q.notify)
+		q.wakeTimer = time.AfterFunc(d, q.wake)
 		return
 	}
 	q.wakeTimer.Reset(d)
+}
+
+// wake starts the round that wakeTimer was set for.
+func (q *waitQueue) wake() {
+	q.mu.Lock()
+	q.wakeAt = time.Time{}
+	q.mu.Unlock()
+	q.notify()
 }
 
 // poll starts a round to look again at the jobs that an earlier round has skipped.
