@@ -25,11 +25,11 @@ type placementCase struct {
 	retries       int
 	minWorkers    int
 
-	// The nodes race for each job, and learn late which of the peer's workers are full. So equal turns, and the choice
-	// of a second worker, are certain only if all workers stay at one node.
+	// Workers take turns only within a node, and the nodes race for each job. So equal shares are certain only if all
+	// workers stay at one node.
 	isAtOneNode bool
 
-	maxWorkers int // how many may get jobs in the second half of the stream
+	maxWorkers int // how many may get jobs in the second half of the stream; at one node, they get equal shares
 }
 
 const (
@@ -43,8 +43,9 @@ func TestPrograms_fleetWorkersAreFilledOneAfterAnother(t *testing.T) {
 	const ms = time.Millisecond
 	for seed, c := range []placementCase{
 		{name: "after a burst", gap: 410 * ms, duration: 1000 * ms, burst: 20, maxWorkers: 1},
-		// Without a burst, no third worker ever precedes the first two. After one, the rule does not fix which two remain.
-		{name: "load for two", gap: 410 * ms, duration: 2300 * ms, isAtOneNode: true, maxWorkers: 2},
+		// A node's order of the workers can be 2 s old. Here no job starts or ends in the 3 s before a submission, so
+		// the nodes agree on the order. In a faster stream, their race decides how soon the third worker becomes idle.
+		{name: "load for two after a burst", gap: 5300 * ms, duration: 28500 * ms, burst: 16, maxWorkers: 2},
 		{name: "short jobs", gap: 130 * ms, duration: 5 * ms, maxWorkers: 1},
 		{name: "sparse jobs", gap: 5300 * ms, duration: 5 * ms, maxWorkers: 1},
 		{name: "some bad jobs", gap: 410 * ms, duration: 1000 * ms, badEvery: 4, maxWorkers: 1},
@@ -118,7 +119,7 @@ func (c *placementCase) run(t *testing.T, p *virtualPair) {
 	meanWait := waited / (placedJobs / 2)
 	t.Logf("jobs by worker: %v; mean wait: %v; failed: %d", used, meanWait, failed)
 	p.require(len(used) <= c.maxWorkers, "%d workers got jobs, want at most %d", len(used), c.maxWorkers)
-	if takesTurns := c.isOutside || c.minWorkers > 0; takesTurns && c.isAtOneNode {
+	if c.isAtOneNode {
 		share := placedJobs / 2 / c.maxWorkers
 		for worker, count := range used {
 			p.require(count == share, "%s got %d jobs, want %d", worker, count, share)
