@@ -56,7 +56,8 @@ func TestCapture(t *testing.T) {
 	if err != nil || out != "out\n" || got.Exit.Failure() != "exit 3" || LastLine(got.Stderr) != "No space left" {
 		t.Errorf("got %+v, %q, %v", got, out, err)
 	}
-	if _, _, err := capture(t, &r, "yes >&2 & yes", 1000); !errors.Is(err, ErrTooLarge) {
+	const flood = "yes | head -c 100000000" // bounded, so that a broken limit cannot fill the disk
+	if _, _, err := capture(t, &r, flood+" >&2 & "+flood+"; sleep 600", 1000); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("an endless output: %v", err)
 	}
 	if _, out, err := capture(t, &r, "head -c 1000 /dev/zero", 1000); err != nil || len(out) != 1000 {

@@ -18,6 +18,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/jobstest/tier"
 )
 
 // These tests mount small real file systems in a private mount namespace, which
@@ -133,6 +134,7 @@ func losePower(dir string) error {
 // TestFullDisk uploads while another writer repeatedly fills the file system. Each
 // upload must either succeed, or be refused as disk full and leave no file.
 func TestFullDisk(t *testing.T) {
+	tier.Slow(t)
 	inNamespace(t, "full", "mount")
 }
 
@@ -199,8 +201,8 @@ func fillDisk(mnt string) error {
 		}
 	}
 
-	var names int // use up all inodes
-	for ; err == nil; names++ {
+	var names int // use up all 40 inodes
+	for ; err == nil && names <= 40; names++ {
 		err = os.WriteFile(filepath.Join(mnt, fmt.Sprint("other", names)), nil, 0o600)
 	}
 	if err := refused(try(1 << 20)); err != nil {

@@ -199,6 +199,8 @@ func TestFailedSyncStopsRun(t *testing.T) {
 
 // TestDiskFullRecovers fills the disk permanently: every write is rejected,
 // reads continue, and writes work again with the same store when there is room.
+//
+// Guarantee: full-disks.
 func TestDiskFullRecovers(t *testing.T) {
 	dir := storetest.FastDir(t)
 	var full atomic.Bool

@@ -263,7 +263,8 @@ func fillDisk() error {
 		}
 		return err
 	}
-	for err = enqueue(); err == nil; err = enqueue() {
+	const maxJobs = 8 << 20 / sha512.Size // their inputs alone would fill the mount
+	for err = enqueue(); err == nil && next < maxJobs; err = enqueue() {
 	}
 	if jobs.CodeOf(err) != jobs.CodeDiskFull {
 		return fmt.Errorf("Enqueue() on a full disk = %w, want %s", err, jobs.CodeDiskFull)

@@ -188,7 +188,7 @@ func TestParallel_fullStateDirectoryLosesNoOutput(t *testing.T) {
 	if err := ns.run("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", state); err != nil {
 		t.Skipf("unsupported: %v", err)
 	}
-	for _, before := range []string{":", `cat /dev/zero >"$XDG_STATE_HOME/fill" 2>/dev/null`} {
+	for _, before := range []string{":", `head -c 2M /dev/zero >"$XDG_STATE_HOME/fill" 2>/dev/null`} {
 		script := before + `; "$0" parallel -k -j2 'head -c 3000000 /dev/zero #' ::: 1 2 3 4 | wc -c`
 		argv := append(ns.enter(), "env", "XDG_STATE_HOME="+state, "TMPDIR="+t.TempDir(), "sh", "-c", script, harness.Binary)
 		cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
@@ -271,7 +271,7 @@ func TestRun_diskFull(t *testing.T) {
 	}
 	const lines = "1\n2\n3\n4\n5\n6\n7\n8\n"
 	run := func() (string, string, error) {
-		cmd, out, log := r.command("--lines", "--jobs", "1", "--retries", "1", "--", "sh", "-c", `echo $1; test $1 != 4 || test -e once || { touch once; cat /dev/zero >"$XDG_STATE_HOME/fill"; }`, "x", "{}")
+		cmd, out, log := r.command("--lines", "--jobs", "1", "--retries", "1", "--", "sh", "-c", `echo $1; test $1 != 4 || test -e once || { touch once; head -c 9M /dev/zero >"$XDG_STATE_HOME/fill"; }`, "x", "{}")
 		enter := ns.enter()
 		path, err := exec.LookPath(enter[0])
 		if err != nil {

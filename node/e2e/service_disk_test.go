@@ -3,6 +3,8 @@
 package e2e
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -14,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/disk"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -22,8 +26,7 @@ import (
 // namespace is a mount namespace of its own, held by a process: what is mounted
 // in it is seen by nobody else and vanishes with it, however the test ends.
 type namespace struct {
-	t   testing.TB
-	pid string
+	holder *harness.Process
 }
 
 // newNamespace returns one, or skips the test where there can be none.
@@ -39,11 +42,22 @@ func newNamespace(t testing.TB) *namespace {
 		}
 		return ""
 	})
-	return &namespace{t, strconv.Itoa(p.Cmd.Process.Pid)}
+	return &namespace{p}
+}
+
+// livePID returns the ID of a process that holds namespaces. After its exit the ID may belong to a
+// process of the real machine, whose namespaces a test must never enter.
+func livePID(p *harness.Process) string {
+	if !p.Running() {
+		p.T.Fatalf("%s has exited, and its namespaces are gone", p.Name)
+	}
+	return strconv.Itoa(p.Cmd.Process.Pid)
 }
 
 // enter is the command that runs another one inside.
-func (ns *namespace) enter() []string { return []string{"nsenter", "-t", ns.pid, "-m", "--"} }
+func (ns *namespace) enter() []string {
+	return []string{"nsenter", "-t", livePID(ns.holder), "-m", "--"}
+}
 
 // run runs a command inside and returns what is wrong.
 func (ns *namespace) run(argv ...string) error {
@@ -54,8 +68,19 @@ func (ns *namespace) run(argv ...string) error {
 	return nil
 }
 
-// path returns where a file inside is seen from here.
-func (ns *namespace) path(name string) string { return "/proc/" + ns.pid + "/root" + name }
+// path returns where a file inside is seen from here. It resolves symbolic links first, because an
+// absolute one would lead out of the namespace.
+func (ns *namespace) path(name string) string {
+	return "/proc/" + livePID(ns.holder) + "/root" + resolveLinks(name)
+}
+
+// resolveLinks resolves the symbolic links in the part of an absolute path that exists.
+func resolveLinks(name string) string {
+	if resolved, err := filepath.EvalSymlinks(name); err == nil {
+		return resolved
+	}
+	return filepath.Join(resolveLinks(filepath.Dir(name)), filepath.Base(name))
+}
 
 // canMount skips the test unless mounts of its own work here.
 func canMount(t *testing.T, tools ...string) {
@@ -194,22 +219,54 @@ func checkNode(n *harness.Node, l *ledger, others map[string]string) {
 	}
 }
 
-// fill writes zeros to a file until the disk takes no more.
+// maxFilledBytes is the size of the largest file system that a test may fill.
+const maxFilledBytes = 128 << 20
+
+var errLargeDisk = errors.New("the file system is larger than a test would make")
+
+// fill writes zeros to a file until its file system, a small one that the test has mounted, is full.
 func fill(t testing.TB, name string) {
 	t.Helper()
+	jobstest.Check(t, fillAtMost(name, maxFilledBytes))
+}
+
+// fillAtMost refuses a file system of over maxBytes, and never writes more than that.
+func fillAtMost(name string, maxBytes int64) error {
+	space, err := disk.Stat(filepath.Dir(name))
+	if err != nil {
+		return err
+	}
+	if space.Total == 0 || space.Total > maxBytes { // a tmpfs without a limit reports 0
+		return fmt.Errorf("fill %s: %w: got %d bytes, want 1 to %d", name, errLargeDisk, space.Total, maxBytes)
+	}
+
 	f, err := os.Create(name)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	defer f.Close()
-	for _, size := range []int{1 << 20, 4 << 10} { // and what the node frees meanwhile
+
+	left := maxBytes
+	for _, size := range []int64{1 << 20, 4 << 10} { // the small blocks take what the node frees meanwhile
 		block := make([]byte, size)
-		for err = nil; err == nil; {
+		for err = nil; err == nil && left >= size; left -= size {
 			_, err = f.Write(block)
 		}
-		if !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
-			t.Fatal(err)
+		if !errors.Is(err, syscall.ENOSPC) {
+			return cmp.Or(err, fmt.Errorf("fill %s: still not full after %d bytes", name, maxBytes-left))
 		}
+	}
+	return nil
+}
+
+// With a limit of one byte, every file system is too large, and a broken check does no harm.
+func TestFill_refusesALargeFileSystem(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "ballast")
+	if err := fillAtMost(name, 1); !errors.Is(err, errLargeDisk) {
+		t.Errorf("got %v, want %v", err, errLargeDisk)
+	}
+	if _, err := os.Stat(name); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("stat after the refusal: got %v, want %v", err, os.ErrNotExist)
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
 
@@ -18,10 +20,17 @@ import (
 //
 // Guarantee: full-disks.
 func TestProgramJobs_fullDiskRejectsUploads(t *testing.T) {
-	t.Parallel()
+	tier.Long(t)
 	canMount(t)
+
+	// The ballast must reach the mount also through an absolute symbolic link.
+	link := filepath.Join(t.TempDir(), "link")
+	jobstest.Check(t, os.Symlink(t.TempDir(), link))
+	t.Setenv("TMPDIR", link)
+	mnt, err := os.MkdirTemp("", "mnt")
+	jobstest.Check(t, err)
+
 	ns := newNamespace(t)
-	mnt := t.TempDir()
 	if err := ns.run("mount", "-t", "tmpfs", "-o", "size=32m", "tmpfs", mnt); err != nil {
 		t.Skipf("unsupported: %v", err)
 	}

@@ -36,6 +36,7 @@ func mountVolume(dir, size string) error {
 }
 
 func TestStream_needsOnlyTheVolumes(t *testing.T) {
+	tier.Slow(t)
 	t.Log(storetest.InNamespace(t, "container", []string{"mount"}, fmt.Sprint(tier.Of(1, 40_000))))
 }
 
