@@ -73,7 +73,7 @@ func TestProcesses_are_found_again(t *testing.T) {
 		}
 		all = append(all, i)
 	}
-	if err := syscall.Kill(-pid(t, all[0]), syscall.SIGKILL); err != nil {
+	if err := jobstest.Kill(-pid(t, all[0]), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	until(t, first, "one dead", func(is []ec2.Instance) bool { return is[0].State == ec2.Terminated })
@@ -176,7 +176,7 @@ func TestProcesses_deaf(t *testing.T) {
 			t.Fatal(err)
 		}
 	case <-time.After(2 * time.Minute):
-		_ = syscall.Kill(-pid(t, i), syscall.SIGKILL) // so that the cleanup ends
+		_ = jobstest.Kill(-pid(t, i), syscall.SIGKILL) // so that the cleanup ends
 		t.Fatal("Close waits for a process that heeds no signal")
 	}
 	if isRunning(pid(t, i)) {

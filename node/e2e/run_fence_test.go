@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -60,8 +61,8 @@ func TestRun_nextAttemptWaitsUntilTheLastIsDead(t *testing.T) {
 			return s.resume("--fresh")
 		}},
 		"a frozen far end": {onHost, func(t *testing.T, s scene) *harness.Process {
-			syscall.Kill(s.parent, syscall.SIGSTOP)
-			t.Cleanup(func() { syscall.Kill(s.parent, syscall.SIGCONT) })
+			jobstest.Check(t, jobstest.Kill(s.parent, syscall.SIGSTOP))
+			t.Cleanup(func() { _ = jobstest.Kill(s.parent, syscall.SIGCONT) }) // it may have ended
 			return s.run
 		}},
 	} {

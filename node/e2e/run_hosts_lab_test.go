@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 	"workmanager/node/e2e/netsim"
 )
@@ -136,7 +137,7 @@ func (m *sshMachine) startSSHD() {
 
 // enter returns a command that runs args in the machine, in a session without a terminal.
 func (m *sshMachine) enter(args ...string) []string {
-	return append([]string{"nsenter", "-t", strconv.Itoa(m.init.Cmd.Process.Pid), "-n", "-m", "-u", "-p", "setsid", "-w"}, args...)
+	return append([]string{"nsenter", "-t", livePID(m.init), "-n", "-m", "-u", "-p", "setsid", "-w"}, args...)
 }
 
 func (m *sshMachine) asUser(script string, args ...string) []string {
@@ -203,10 +204,14 @@ func (m *sshMachine) awaitLines(name string, n int) {
 // machine, without the first process and its sleep.
 func (m *sshMachine) processes() map[int]string {
 	first := m.init.Cmd.Process.Pid
-	own, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", first))
+	own, err := os.Readlink("/proc/" + livePID(m.init) + "/ns/pid")
 	if err != nil {
 		m.t.Fatal(err)
 	}
+	if own == jobstest.Must(os.Readlink("/proc/self/ns/pid")) { // signalAll would reach every real process
+		m.t.Fatal("the machine has no PID namespace of its own")
+	}
+
 	found := map[int]string{}
 	entries, _ := os.ReadDir("/proc") // the link above was readable
 	for _, e := range entries {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 )
 
@@ -130,7 +131,7 @@ func newSlurmLab(t testing.TB) *slurmLab {
 	l.pid = strings.TrimSpace(string(children))
 	t.Cleanup(func() { // process 1 exits last, so nothing writes to the directory afterwards
 		if pid, err := strconv.Atoi(l.pid); err == nil && p.Running() {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // wait reports a failure
+			_ = jobstest.Kill(pid, syscall.SIGKILL) // wait reports a failure
 		}
 		p.Wait(slurmTimeout)
 	})

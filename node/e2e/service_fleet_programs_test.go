@@ -155,7 +155,7 @@ func TestFleet_programsSurviveInstanceFaults(t *testing.T) {
 	killed := p.busy()
 	killed.Kill()
 	hung := p.busy(killed)
-	if err := syscall.Kill(-int(hung.Pgid.Load()), syscall.SIGSTOP); err != nil {
+	if err := jobstest.Kill(-int(hung.Pgid.Load()), syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	taken := p.busy(killed, hung)

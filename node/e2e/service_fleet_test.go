@@ -47,7 +47,7 @@ func newFleetNode(t *testing.T, flags ...string) *fleetNode {
 		defer f.mu.Unlock()
 		for id, pid := range f.seen {
 			if computes(id, pid) {
-				_ = syscall.Kill(-pid, syscall.SIGKILL) // it may have ended
+				_ = jobstest.Kill(-pid, syscall.SIGKILL) // it may have ended
 			}
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -271,7 +272,7 @@ func (c *conformance) signals() {
 	id := c.add("a", "await", finish, "retries=0", "finished")
 	worker.AwaitText("started " + id)
 	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
-		if err := syscall.Kill(pid, signal); err != nil {
+		if err := jobstest.Kill(pid, signal); err != nil {
 			c.t.Fatal(err)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/client"
@@ -136,7 +137,7 @@ func (s *sandboxSite) startBlocked() (id jobs.ID, finish func()) {
 		}
 		return "it has no process"
 	})
-	return id, func() { _ = syscall.Kill(-pid, syscall.SIGUSR1) }
+	return id, func() { _ = jobstest.Kill(-pid, syscall.SIGUSR1) }
 }
 
 func (s *sandboxSite) logs(p *harness.Process, want string) {

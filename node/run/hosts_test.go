@@ -219,8 +219,11 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 
 func testHostFaults(t *testing.T, m *testbed, sh string) {
 	const unreachable = "echo >>tried; echo no route >&2; exit 255"
-	// killHost ends the far end, which is the parent of the supervisor, and waits to be stopped.
-	const killHost = `kill $(ps -o ppid= -p $PPID); exec sleep 60`
+	// killHost ends the far end, and waits to be stopped. The supervisor's parent would be the wrong
+	// target: once the far end has died, that is the machine's init.
+	const killHost = `kill $FAR_END; exec sleep 60`
+	sh += ` -c 'FAR_END=$$ exec sh'`
+
 	m.test(t, "an unreachable host is reported once, and ends a run without other slots", func(t *testing.T) {
 		writeFile(t, "tried", "")
 		m.runOnHosts(t, 0, Config{Inputs: abc}, "cat", unreachable, "until [ $(wc -l <tried) -ge 2 ]; do sleep 0.01; done; "+sh)
@@ -233,7 +236,7 @@ func testHostFaults(t *testing.T, m *testbed, sh string) {
 	})
 	m.test(t, "the jobs of a lost host use no retry, and the host rejoins", func(t *testing.T) {
 		here, _ := os.Getwd() // Run reports the error
-		m.runOnHosts(t, 0, Config{Inputs: abc}, `if mkdir `+here+`/once 2>/dev/null; then trap '' TERM; kill $(ps -o ppid= -p $PPID); exec sleep 1.5; fi; cat`, sh)
+		m.runOnHosts(t, 0, Config{Inputs: abc}, `if mkdir `+here+`/once 2>/dev/null; then trap '' TERM; kill $FAR_END; exec sleep 1.5; fi; cat`, sh)
 		m.expect(t, "a\nb\nc\n", "connection lost", "!retry")
 	})
 	m.test(t, "the output of a lost attempt is discarded", func(t *testing.T) {

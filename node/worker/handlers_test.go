@@ -90,7 +90,7 @@ func awaitExit(t *testing.T, pid int) {
 // suspend stops a process. Its threads may still run, and read a job, when kill returns.
 func suspend(t *testing.T, pid int) {
 	t.Helper()
-	_ = syscall.Kill(pid, syscall.SIGSTOP) // a failure shows in the state
+	_ = jobstest.Kill(pid, syscall.SIGSTOP) // a failure shows in the state
 	jobstest.Eventually(t, "a stopped process", func() bool {
 		if status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)); err == nil {
 			return bytes.Contains(status, []byte("State:\tT"))
@@ -262,7 +262,7 @@ func TestHandlers_deathBeforeReadingAJobCostsNoAttempt(t *testing.T) {
 		if i%2 == 0 {
 			awaitJob(t, c, id, func(v jobs.View) bool { return v.Task.Attempt > 0 })
 		}
-		_ = syscall.Kill(pid, syscall.SIGKILL)
+		_ = jobstest.Kill(pid, syscall.SIGKILL)
 		if got := awaitHandled(t, c, id); got.Rank != jobs.Completed || got.Task.Attempt != 1 {
 			t.Fatalf("got %q in attempt %d", got.Err, got.Task.Attempt)
 		}

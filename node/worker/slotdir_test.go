@@ -81,6 +81,9 @@ func TestSlotDir_nextJobSeesNothingOfTheLast(t *testing.T) {
 		first := d.Stamp("big")
 		job := osexec.Command("sh", "-ec", test.script)
 		job.Dir = d.Path()
+		if !strings.HasPrefix(job.Dir, workDir+"/") { // the scripts remove files
+			t.Fatalf("got the directory %q, want one in %s", job.Dir, workDir)
+		}
 		if out, err := job.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", test.script, err, out)
 		}

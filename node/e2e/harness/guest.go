@@ -153,8 +153,9 @@ func (g *Guests) boot(i shownInstance) error {
 		return err
 	}
 	x.Pgid.Store(int64(cmd.Process.Pid))
-	go func() { _ = cmd.Wait() }() // what it starts goes on
-	return nil
+
+	// The process is never reaped, so no other group can get the ID that Kill signals.
+	return cmd.Process.Release()
 }
 
 // answer is the instance metadata service of one guest.

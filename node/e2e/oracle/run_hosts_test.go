@@ -235,7 +235,7 @@ func (s scenario) blockCommand(wait string) string {
 // endFrozenHost kills a far end that no attempt has continued or killed.
 func (o *oracleTree) endFrozenHost() {
 	if pid, err := strconv.Atoi(strings.TrimSpace(o.file("../ctl/frozen").content)); err == nil {
-		_ = syscall.Kill(pid, syscall.SIGKILL) // it is stopped, so the ID is still its own
+		_ = jobstest.Kill(pid, syscall.SIGKILL) // it is stopped, so the ID is still its own
 		jobstest.Check(o.t, os.Remove(o.abs("../ctl/frozen")))
 	}
 }
