@@ -22,8 +22,8 @@ func resetEnvironment() {
 	setting := regexp.MustCompile(`^(WORKMANAGER_|SLURMD?_|PARALLEL[_=]|LC_|LANG=|LANGUAGE=)`)
 	testSetting := regexp.MustCompile(`^WORKMANAGER_(E2E_|SIM_|BREAK=|\w*TEST_|\w+_SEEDS=)`)
 	// Tests put temporary paths into shell scripts and the addresses of Unix sockets. They use /tmp
-	// instead of a directory that needs quoting or is long.
-	unfitTempDir := regexp.MustCompile(`^(GO)?TMPDIR=(.*[^\w./-]|.{60})`)
+	// instead of a directory that is relative, needs quoting or is long.
+	unfitTempDir := regexp.MustCompile(`^(GO)?TMPDIR=([^/]|.*[^\w./-]|.{60})`)
 
 	for _, variable := range os.Environ() {
 		isUserSetting := setting.MatchString(variable) && !testSetting.MatchString(variable)

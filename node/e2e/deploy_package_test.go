@@ -26,7 +26,7 @@ func TestDeploy_package(t *testing.T) {
 	if _, err := os.Stat("../../.git"); err != nil {
 		t.Skipf("needs a git checkout: %v", err)
 	}
-	dir, err := os.MkdirTemp("", "package") // another user cannot enter a t.TempDir
+	dir, err := os.MkdirTemp("/tmp", "package") // another user cannot enter a t.TempDir, or a private TMPDIR
 	if err != nil {
 		t.Fatal(err)
 	}

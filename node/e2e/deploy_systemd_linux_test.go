@@ -42,8 +42,8 @@ func bootSystemd(t *testing.T, script, want string, files ...string) {
 	harness.Need(t, true, "/lib/systemd/systemd")
 	const root = 1 << 20 // the host's ID for root in the namespace
 
-	// The namespace's root cannot enter a t.TempDir.
-	dir, err := os.MkdirTemp("", "unit")
+	// The namespace's root cannot enter a t.TempDir, or a private TMPDIR.
+	dir, err := os.MkdirTemp("/tmp", "unit")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -101,6 +101,7 @@ func checkBenchLeftNothing(t *testing.T, dir string) {
 
 // processesIn lists the processes whose working directory is below dir.
 func processesIn(dir string) (found []string) {
+	dir = resolveLinks(dir)
 	links, _ := filepath.Glob("/proc/[0-9]*/cwd") // the pattern is valid
 	for _, link := range links {
 		if cwd, err := os.Readlink(link); err == nil && strings.HasPrefix(cwd, dir+"/") {

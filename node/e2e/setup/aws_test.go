@@ -68,7 +68,8 @@ func newDeployerOnPlan(t *testing.T, region, plan string) *deployer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &deployer{folder: t.TempDir(), build: newBuild(t)}
+	folder := jobstest.Must(filepath.EvalSymlinks(t.TempDir())) // pidOf compares it with a path from /proc
+	d := &deployer{folder: folder, build: newBuild(t)}
 	d.account = newAccount("123456789012", region, plan, hostFolders{t, d})
 	server := httptest.NewServer(d.account)
 	t.Cleanup(server.Close)
@@ -124,7 +125,12 @@ func startAWSCLI(t *testing.T, script string, env []string) string {
 		t.Log("the AWS CLI cannot be loaded into Python: each call loads it anew, and the test takes minutes more")
 		return ""
 	}
-	sock := filepath.Join(t.TempDir(), "aws")
+
+	dir, err := os.MkdirTemp("", "aws") // t.TempDir is too long for a socket
+	jobstest.Check(t, err)
+	t.Cleanup(func() { jobstest.Check(t, os.RemoveAll(dir)) })
+
+	sock := filepath.Join(dir, "aws")
 	p := harness.Launch(t, "aws", append(append([]string{"env"}, env...), python, script, sock)...)
 	harness.Poll(t, 2*time.Minute, "the AWS CLI is loaded", func() string {
 		if !p.Running() {
