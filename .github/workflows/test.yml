@@ -1,4 +1,5 @@
 # After the tests, a push runs scripts/check --fast, a release all of scripts/check, and each night scripts/check --long.
+# Each night the tests also run on arm64, with the newest stable Go, and on macOS.
 name: test
 
 on:
@@ -46,6 +47,8 @@ jobs:
         run: WORKMANAGER_TOOLS=.ci/soak-tools .ci/install | .ci/github-env
       - name: go test ./...
         run: go test -json -timeout 40m ./... | go run ./scripts/testlog -slow 5m
+        env: # scripts/check runs the slow tests itself, except with --fast
+          WORKMANAGER_E2E_LONG: ${{ github.event_name != 'schedule' && github.ref_type != 'tag' && 'slow' || '' }}
       - if: github.event_name != 'schedule' && github.ref_type != 'tag'
         run: scripts/check --fast
       - if: github.ref_type == 'tag'
@@ -53,13 +56,21 @@ jobs:
       - if: github.event_name == 'schedule'
         run: scripts/check --long
 
-  # The default nodes on AWS are arm64. Tests that need a tool which the image lacks are skipped.
-  arm64:
+  # Tests that need a tool which the image lacks are skipped.
+  linux:
     if: github.event_name == 'schedule'
-    runs-on: ubuntu-24.04-arm
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - runner: ubuntu-24.04-arm # the default nodes on AWS are arm64
+            image: golang:1.26-bookworm
+          - runner: ubuntu-24.04
+            image: golang:latest # the newest stable Go, which a newcomer installs
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     container:
-      image: golang:1.26-bookworm
+      image: ${{ matrix.image }}
       options: --privileged --init
     defaults:
       run:
@@ -72,5 +83,24 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - name: go test ./...
+        run: go test -json -timeout 40m ./... | go run ./scripts/testlog
+
+  macos:
+    if: github.event_name == 'schedule'
+    runs-on: macos-latest
+    timeout-minutes: 90
+    defaults:
+      run:
+        shell: bash # with pipefail
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
       - name: go test ./...
         run: go test -json -timeout 40m ./... | go run ./scripts/testlog

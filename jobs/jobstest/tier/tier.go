@@ -3,6 +3,7 @@
 // seeds and faults. scripts/check sets the variable for the tests that use this
 // package, as listed by scripts/longtests. WORKMANAGER_E2E_LONG=soak, set by
 // `scripts/check --long`, adds more repetitions and variants, and the older releases.
+// WORKMANAGER_E2E_LONG=slow adds only the tests that call [Slow], at the size of the quick tier.
 package tier
 
 import (
@@ -11,14 +12,19 @@ import (
 	"testing"
 )
 
-// IsLong reports whether the long tier runs. IsLong panics during package initialization: the test
+// setting returns WORKMANAGER_E2E_LONG. It panics during package initialization: the test
 // cache records only the environment read while tests run, and would reuse the quick tier's result for
 // the long tier.
-func IsLong() bool {
+func setting() string {
 	if !flag.Parsed() {
 		panic("tier: used during package initialization; call it from a test")
 	}
-	return os.Getenv("WORKMANAGER_E2E_LONG") != ""
+	return os.Getenv("WORKMANAGER_E2E_LONG")
+}
+
+// IsLong reports whether the long tier runs.
+func IsLong() bool {
+	return setting() != "" && setting() != "slow"
 }
 
 // Long skips a test that only the long tier runs.
@@ -30,17 +36,17 @@ func Long(t testing.TB) {
 }
 
 // Slow skips a test that costs seconds or depends on real time. Unlike with Long, the test also runs
-// under the race detector, at the size of the quick tier.
+// under the race detector and with WORKMANAGER_E2E_LONG=slow, at the size of the quick tier.
 func Slow(t testing.TB) {
 	t.Helper()
-	if !isRace {
-		Long(t)
+	if !isRace && setting() == "" {
+		t.Skip("tier: runs with WORKMANAGER_E2E_LONG=slow, and in the long tier")
 	}
 }
 
 // IsSoak reports whether the long tier runs at soak size.
 func IsSoak() bool {
-	return IsLong() && os.Getenv("WORKMANAGER_E2E_LONG") == "soak"
+	return setting() == "soak"
 }
 
 // Soak skips a test that is too slow for every run of scripts/check.
