@@ -26,7 +26,7 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "72d05dab"
+const lastRelease = "89e06f09"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 // Migrating a million jobs needs about 90 MB of memory.
@@ -40,6 +40,9 @@ const releaseWithoutOneQueue = "907c9abd"
 
 // releaseWithoutHold is the last release that delivers doubted results.
 const releaseWithoutHold = "1cbd74df"
+
+// releaseWithoutReferrals is the last release in which a node that is behind answers pulls from its own copy.
+const releaseWithoutReferrals = "72d05dab"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -103,6 +106,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{releaseWithoutEarlyDeletion, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutOneQueue, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutHold, releaseFeatures, []string{"--keep-inputs"}},
+		{releaseWithoutReferrals, releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.commit, func(t *testing.T) {
 			t.Parallel()
@@ -132,6 +136,7 @@ func (f features) with(more features) features {
 var releaseFeatures = schema10Features.with(features{
 	"headers": (*releasePair).beginJobWithHeaders,
 	"started": (*releasePair).beginStartedJob,
+	"empty":   (*releasePair).beginEmptyJobs,
 })
 
 // schema10Features are the features of releaseWithoutHeaders, the first release with schema 10.
@@ -540,6 +545,33 @@ func (p *releasePair) beginStartedJob(n *harness.Node, kind string) func(*harnes
 		lease, _ := n.Take(kind, "lease=10m")
 		reportStart(n, lease, jobs.CodeAlreadyStarted)
 		n.Must(http.StatusOK, "PUT", lease, nil)
+	}
+}
+
+// beginEmptyJobs leaves a completed and a queued job, whose input, output and stderr are empty. The drivers of
+// SQLite in 0.12.0 and in later releases read an empty BLOB differently.
+func (p *releasePair) beginEmptyJobs(n *harness.Node, kind string) func(*harness.Node) {
+	submitWithEmptyStderr := func() string {
+		id := n.Submit(kind, "")
+		lease, _ := n.Take(kind, "lease=10m")
+		n.Must(http.StatusNoContent, "PUT", lease+"/stderr", nil)
+		n.Must(http.StatusOK, "DELETE", lease+"?back=true", nil)
+		return id
+	}
+	completed := submitWithEmptyStderr()
+	p.runOnlyJob(n, kind, "")
+	queued := submitWithEmptyStderr()
+
+	return func(n *harness.Node) {
+		p.runOnlyJob(n, kind, "")
+		for _, id := range []string{completed, queued} {
+			p.checkOutput(id, "")
+			for _, n := range p.nodes() {
+				if r := n.Must(http.StatusOK, "GET", "/v1/jobs/"+id+"/stderr", nil); len(r.Body) > 0 {
+					p.t.Errorf("%s: the stderr at node %s is %q, want none", kind, n.label, r.Body)
+				}
+			}
+		}
 	}
 }
 
