@@ -204,7 +204,7 @@ func (b *actionBody) checkJSON(text []byte) error {
 		Filter struct{ Group json.RawMessage }
 	}
 	if err := json.Unmarshal(text, &given); err != nil {
-		return translateJSONError(err)
+		return translateJSONError(err, b)
 	}
 	if given.Filter.Group != nil {
 		return errEmptyGroup("body")

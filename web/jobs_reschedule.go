@@ -39,7 +39,7 @@ func checkStartNotEmpty(body []byte) error {
 		RunAt *string `json:"run_at"`
 	}
 	if err := json.Unmarshal(body, &given); err != nil {
-		return translateJSONError(err)
+		return translateJSONError(err, &given)
 	}
 	if given.Delay != nil && *given.Delay == "" {
 		return jobs.Invalid("body", "delay", "value_error.missing", "is empty; give a duration such as 10m, or omit it to start now")

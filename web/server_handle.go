@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"reflect"
 	"strconv"
 	"strings"
 
@@ -129,7 +130,7 @@ func unmarshal(text []byte, v any) error {
 		return d.Decode(v)
 	})
 	if err != nil {
-		return translateJSONError(err)
+		return translateJSONError(err, v)
 	}
 	if _, err := d.Token(); err != io.EOF {
 		return jobs.Errorf(jobs.CodeMalformed, "this is not a JSON object: more text follows it")
@@ -140,10 +141,14 @@ func unmarshal(text []byte, v any) error {
 	return nil
 }
 
-// translateJSONError converts an error of encoding/json into one without Go types.
-func translateJSONError(err error) error {
+// translateJSONError converts an error from decoding into v into one without Go types.
+func translateJSONError(err error, v any) error {
+	// This comes first, since Go 1.27 wraps it in an UnmarshalTypeError. Go 1.26 does not name the field.
+	if errors.As(err, new(base64.CorruptInputError)) {
+		return jobs.Errorf(jobs.CodeMalformed, "a field that holds bytes %s", upload.Base64Advice)
+	}
 	if te, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		name := te.Field
+		name := fieldPath(reflect.TypeOf(v), te.Field)
 		if name == "" {
 			return jobs.Errorf(jobs.CodeMalformed, "this is not a JSON object but a JSON %s", te.Value)
 		}
@@ -153,13 +158,34 @@ func translateJSONError(err error) error {
 		}
 		return jobs.Invalid("body", name, kind, "a JSON %s is not %s", jobs.Clip(te.Value), want)
 	}
-	if errors.As(err, new(base64.CorruptInputError)) { // encoding/json does not name the field
-		return jobs.Errorf(jobs.CodeMalformed, "a field that holds bytes %s", upload.Base64Advice)
-	}
 	if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok { // encoding/json has no error type for this
 		return jobs.Invalid("body", jobs.Clip(strings.Trim(name, `"`)), "value_error.extra", "no such field")
 	}
 	return jobs.Errorf(jobs.CodeMalformed, "this is not a JSON object: %s", jobs.Clip(strings.TrimPrefix(err.Error(), "json: ")))
+}
+
+// fieldPath reduces the Field of an UnmarshalTypeError to the JSON names of the fields in t. Go 1.26 also lists
+// embedded structs. Go 1.27 also lists indexes and map keys, and spells the names as the request does.
+func fieldPath(t reflect.Type, path string) string {
+	var names []string
+	for part := range strings.SplitSeq(path, ".") {
+		for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
+			t = t.Elem()
+		}
+		if t.Kind() != reflect.Struct {
+			break
+		}
+
+		for _, f := range reflect.VisibleFields(t) {
+			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+			if strings.EqualFold(name, part) && name != "" {
+				names = append(names, name)
+				t = f.Type
+				break
+			}
+		}
+	}
+	return strings.Join(names, ".")
 }
 
 // emptyRequest is a request without parameters.
