@@ -63,7 +63,7 @@ say 'the types of all packages and their tests on arm64, for Linux and macOS'
 go run ./scripts/typecheck linux arm64
 go run ./scripts/typecheck darwin arm64
 
-# go vet compiles all imports, which takes minutes for the EC2 SDK. So this omits the tests, and
+# go vet compiles all imports, which is slow for the EC2 SDK. So this omits the tests, and
 # in a package that imports the SDK all but the platform files. --long checks everything.
 say 'go vet for macOS on arm64: the packages with platform files'
 find ec2 jobs node sync web -name '*_other.go' | sed 's|/[^/]*$||' | sort -u | while read -r dir; do

@@ -10,7 +10,7 @@ import (
 type call[In, Out any] func(context.Context, *In, ...func(*awsec2.Options)) (*Out, error)
 
 // calls holds the EC2 operations that this package uses, as method values of the client. The client must never be
-// reachable from an interface value: the linker would then keep all 700 operations, which add 29 MB to the binary.
+// reachable from an interface value: the linker would then keep all 869 operations, which add 18 MB to the binary.
 type calls struct {
 	DescribeImages            call[awsec2.DescribeImagesInput, awsec2.DescribeImagesOutput]
 	DescribeInstanceAttribute call[awsec2.DescribeInstanceAttributeInput, awsec2.DescribeInstanceAttributeOutput]

@@ -1,5 +1,5 @@
 // Typecheck checks the types of a module's packages and tests for another platform, which finds a system call or field
-// that the platform lacks. Unlike go vet, it does not compile the imports, which takes minutes for the EC2 SDK.
+// that the platform lacks. Unlike go vet, it does not compile the imports, which is slow for the EC2 SDK.
 // Outside the main module it checks only declarations.
 //
 // Usage, in the module's directory:
