@@ -108,7 +108,8 @@ func parseExpr(expr string) (*gocron.SpecSchedule, error) {
 		if full, ok := fullSteps[i]; ok && field == full.step {
 			field = full.value
 		}
-		if bits[i], err = parseField(i, field); err != nil {
+		bits[i], err = parseField(i, field)
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", fieldNames[i], err)
 		}
 	}
