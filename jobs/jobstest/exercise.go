@@ -45,7 +45,6 @@ func Exercise(t *testing.T, seeds int, newDisk func(t testing.TB) Disk) {
 		{"copy_of_another_boot_is_ignored", testGossipCopiesFromOtherBoot},
 		{"copy_below_the_floor_is_ignored", testGossipCopiesBelowFloor},
 		{"take_over_raises_the_epoch", testTakeOver},
-		{"take_over_is_by_urgency_then_age_within_capacity", testTakeOverOrder},
 		{"give_away_moves_open_rows_of_this_home", testGiveAway},
 		{"later_home_wins", testHigherEpochWins},
 		{"results_go_on_at_the_other_node", testResultsCursorAcrossNodes},
@@ -160,7 +159,7 @@ func testUnknownFields(w *fixture) {
 			w.t.Errorf("a change here lost what the newer release wrote: %+v", r)
 		}
 	}
-	_, err := w.b.TakeOver(ctx, "a", jobs.Capacity{Jobs: 100, Iterations: 1 << 40})
+	_, err := w.b.TakeOverJobs(ctx, []jobs.ID{newer.Job.ID, fresh.Job.ID}, "a")
 	w.b.must(err)
 	w.b.must(w.b.Raise(ctx, w.now.Add(time.Hour)))
 	_, err = w.b.Refresh(ctx, w.now.Add(2*time.Hour), 100)

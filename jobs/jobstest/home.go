@@ -72,55 +72,25 @@ func testGossipCopiesFromOtherBoot(w *fixture) {
 func testTakeOver(w *fixture) {
 	ctx := context.Background()
 	created := w.a.enqueueOpen(3)
+	ended := w.a.record(created[2].ID, cancel)
 	w.syncBoth()
-	taken, err := w.b.TakeOver(ctx, "a", jobs.Capacity{Jobs: 1, Iterations: 1000})
+	taken, err := w.b.TakeOverJobs(ctx, []jobs.ID{created[0].ID, ended.ID, {9}, created[0].ID}, "a")
 	if w.b.must(err); len(taken) != 1 || taken[0].ID != created[0].ID || taken[0].Home != "b" || taken[0].OwnEpoch != 1 || taken[0].Origin != "a" {
-		w.t.Fatalf("TakeOver() = %+v, want the oldest of a", taken)
+		w.t.Fatalf("TakeOverJobs() = %+v, want only the open one", taken)
 	}
 	if r := w.b.row(created[0].ID); !r.Job.Equal(taken[0]) {
-		w.t.Errorf("the row is %+v, TakeOver() said %+v", r, taken[0])
+		w.t.Errorf("the row is %+v, TakeOverJobs() said %+v", r, taken[0])
 	}
 	if received := w.a.pullAll(w.b, 10); len(received) != 1 || w.a.row(created[0].ID).Job.Home != "b" {
 		w.t.Errorf("%v went to the old home", received)
 	}
 	w.checkEqual()
-	back, err := w.a.TakeOver(ctx, "b", jobs.Capacity{Jobs: 10, Iterations: 1000})
+	back, err := w.a.TakeOverJobs(ctx, []jobs.ID{created[0].ID, created[1].ID}, "b")
 	if w.a.must(err); len(back) != 1 || back[0].OwnEpoch != 2 || back[0].Home != "a" {
-		w.t.Errorf("TakeOver() back = %+v", back)
+		w.t.Errorf("TakeOverJobs() back = %+v", back)
 	}
-	if none, err := w.a.TakeOver(ctx, "nobody", jobs.Capacity{Jobs: 10, Iterations: 1000}); err != nil || len(none) != 0 {
-		w.t.Errorf("TakeOver() of nobody's = %v, %v", none, err)
-	}
-	w.syncBoth()
-	w.checkEqual()
-}
-
-func testTakeOverOrder(w *fixture) {
-	ctx := context.Background()
-	batch := w.newJobs(8, 100)
-	for i, p := range []uint8{0, 9, 0, 3, 9, 0, 3, 0} {
-		batch[i].Priority = p
-	}
-	created := w.a.enqueue(batch...)
-	w.a.record(created[1].ID, checkpoint(90)) // 10 iterations are left
-	w.a.record(created[0].ID, cancel)
-	w.syncBoth()
-	taken, err := w.b.TakeOver(ctx, "a", jobs.Capacity{Jobs: 4, Iterations: 10 + 99 + 99 + 1})
-	w.b.must(err)
-	var got []jobs.ID
-	for _, j := range taken {
-		got = append(got, j.ID)
-	}
-	if want := []jobs.ID{created[1].ID, created[4].ID, created[3].ID}; !slices.Equal(got, want) {
-		w.t.Errorf("TakeOver() = %v, want %v: within the iterations", got, want)
-	}
-	taken, err = w.b.TakeOver(ctx, "a", jobs.Capacity{Jobs: 2, Iterations: 1})
-	if w.b.must(err); len(taken) != 1 || taken[0].ID != created[6].ID {
-		w.t.Errorf("TakeOver() = %+v, want one job: it is always within capacity", taken)
-	}
-	taken, err = w.b.TakeOver(ctx, "a", jobs.Capacity{Jobs: 2, Iterations: 1 << 40})
-	if w.b.must(err); len(taken) != 2 || taken[0].ID != created[2].ID || taken[1].ID != created[5].ID {
-		w.t.Errorf("TakeOver() = %+v, want two jobs, the oldest", taken)
+	if none, err := w.a.TakeOverJobs(ctx, []jobs.ID{created[1].ID}, "nobody"); err != nil || len(none) != 0 {
+		w.t.Errorf("TakeOverJobs() of nobody's = %v, %v", none, err)
 	}
 	w.syncBoth()
 	w.checkEqual()
@@ -159,10 +129,10 @@ func testHigherEpochWins(w *fixture) {
 	for range 2 {
 		_, err := w.a.GiveAway(ctx, []jobs.ID{created[0].ID}, "b")
 		w.a.must(err)
-		_, err = w.a.TakeOver(ctx, "b", jobs.Capacity{Jobs: 9, Iterations: 1000})
+		_, err = w.a.TakeOverJobs(ctx, []jobs.ID{created[0].ID}, "b")
 		w.a.must(err)
 	}
-	_, err := w.b.TakeOver(ctx, "a", jobs.Capacity{Jobs: 9, Iterations: 1000})
+	_, err := w.b.TakeOverJobs(ctx, []jobs.ID{created[0].ID, created[1].ID}, "a")
 	w.b.must(err)
 	w.syncBoth()
 	if j := w.b.row(created[0].ID).Job; j.Home != "a" || j.OwnEpoch != 4 {

@@ -41,7 +41,7 @@ type Store interface {
 	Refresh(ctx context.Context, before time.Time, limit int) (int, error)
 	Expire(ctx context.Context) (int, error)
 
-	TakeOver(ctx context.Context, from string, c jobs.Capacity) ([]jobs.Job, error)
+	TakeOverJobs(ctx context.Context, ids []jobs.ID, from string) ([]jobs.Job, error)
 	GiveAway(ctx context.Context, ids []jobs.ID, to string) ([]jobs.ID, error)
 
 	Job(ctx context.Context, id jobs.ID) (jobs.Job, bool, error)

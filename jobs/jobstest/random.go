@@ -144,7 +144,7 @@ func (d *driver) step(damage bool) {
 			}
 		}
 	case k < 82:
-		_, err := n.TakeOver(ctx, peer.name, jobs.Capacity{Jobs: 1 + d.rng.IntN(2), Iterations: 300})
+		_, err := n.TakeOverJobs(ctx, []jobs.ID{d.randomJobID(), d.randomJobID()}, peer.name)
 		n.must(err)
 	case k < 84:
 		_, err := n.GiveAway(ctx, []jobs.ID{d.randomJobID(), d.randomJobID()}, peer.name)

@@ -151,7 +151,7 @@ func refusesAll(t *testing.T, s *store.Store) {
 		"Promise": func() error { _, _, err := s.Replica.Promise(ctx, time.Now()); return err },
 		"Raise":   func() error { return s.Replica.Raise(ctx, time.Now()) },
 		"Refresh": func() error { _, err := s.Replica.Refresh(ctx, time.Now(), 1); return err },
-		"Take":    func() error { _, err := s.JobTable.TakeOver(ctx, "b", jobs.Capacity{Jobs: 1}); return err },
+		"Take":    func() error { _, err := s.JobTable.TakeOverJobs(ctx, []jobs.ID{{1}}, "b"); return err },
 		"Give":    func() error { _, err := s.JobTable.GiveAway(ctx, []jobs.ID{{1}}, "b"); return err },
 		"Tidy":    func() error { return s.JobTable.Tidy(ctx) },
 		"Job":     func() error { _, _, err := s.Job(ctx, jobs.ID{1}); return err },

@@ -210,7 +210,7 @@ func TestShare_peer(t *testing.T) {
 	if n := taken(t, s, workOf(t, "alice", 5, 5)); n != 2 {
 		t.Errorf("%d of 5 taken beside 8 at the peer, want 2", n)
 	}
-	if took, err := s.JobTable.TakeOver(t.Context(), "b", jobs.Capacity{Jobs: 3, Iterations: 1 << 40}); err != nil || len(took) != 3 || s.JobTable.OpenOf("alice") != 10 {
+	if took, err := s.JobTable.TakeOverJobs(t.Context(), []jobs.ID{rows[0].Job.ID, rows[1].Job.ID, rows[2].Job.ID}, "b"); err != nil || len(took) != 3 || s.JobTable.OpenOf("alice") != 10 {
 		t.Errorf("%d open after a take-over of %d (%v), want 10 as before", s.JobTable.OpenOf("alice"), len(took), err)
 	}
 	at := time.Date(2026, 5, 2, 0, 0, 0, 0, time.UTC)

@@ -50,7 +50,7 @@ func TestEveryRowIsSealed(t *testing.T) {
 	}
 	mustReceive(t, s, foreign(rows...))
 	mustEnqueue(t, s, storetest.HashJobs(t, 50, 1))
-	if _, err := s.JobTable.TakeOver(t.Context(), "b", jobs.Capacity{Jobs: 10, Iterations: 1 << 40}); err != nil {
+	if _, err := s.JobTable.TakeOverJobs(t.Context(), ids[len(ids)-25:], "b"); err != nil {
 		t.Fatal(err)
 	}
 	if n := expire(t, s, time.Now().Add(-time.Hour)); n < 0 {

@@ -3,7 +3,6 @@ package queue
 import (
 	"context"
 	"fmt"
-	"math"
 	"runtime"
 	"slices"
 	"strings"
@@ -129,7 +128,16 @@ func (c queueWithPeer) retries(id jobs.ID) {
 
 // takesOver takes over up to n jobs of the peer, as if it were dead.
 func (c queueWithPeer) takesOver(n int) {
-	if _, err := c.store.JobTable.TakeOver(context.WithoutCancel(c.t.Context()), "b", jobs.Capacity{Jobs: n, Iterations: math.MaxUint64}); err != nil {
+	ctx := context.WithoutCancel(c.t.Context())
+	page, _, err := c.store.JobTable.Open(ctx, "b", store.Place{}, n)
+	if err != nil {
+		c.t.Error(err)
+	}
+	var ids []jobs.ID
+	for _, j := range page {
+		ids = append(ids, j.ID)
+	}
+	if _, err := c.store.JobTable.TakeOverJobs(ctx, ids, "b"); err != nil {
 		c.t.Error(err)
 	}
 }

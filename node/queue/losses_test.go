@@ -317,7 +317,7 @@ func TestLost_countSurvivesTakeover(t *testing.T) {
 	if _, err := r.Cancel(t.Context(), []jobs.ID{r.id}, false, jobs.AckDefault); err != nil {
 		t.Fatal(err)
 	}
-	if taken, err := r.store.JobTable.TakeOver(t.Context(), "b", jobs.Capacity{Jobs: 1}); err != nil || len(taken) != 1 {
+	if taken, err := r.store.JobTable.TakeOverJobs(t.Context(), []jobs.ID{j.ID}, "b"); err != nil || len(taken) != 1 {
 		t.Fatalf("taken over: %v, %v, want the job", taken, err)
 	}
 	r.id = j.ID

@@ -417,21 +417,14 @@ func (s *memStore) Expire(context.Context) (n int, err error) {
 	return n, err
 }
 
-// TakeOver makes this node the home of open jobs whose home is the node named from, up to the capacity c.
-func (s *memStore) TakeOver(_ context.Context, from string, c jobs.Capacity) (taken []jobs.Job, err error) {
+// TakeOverJobs makes this node the home of those given jobs that are open and whose home is from.
+func (s *memStore) TakeOverJobs(_ context.Context, ids []jobs.ID, from string) (taken []jobs.Job, err error) {
 	err = s.commit(func() {
-		found := s.openRows(func(j *jobs.Job) bool { return j.Home == from })
-		slices.SortStableFunc(found, func(a, b *memRow) int { return cmp.Compare(b.job.Priority, a.job.Priority) })
-		var sum uint64
-		for _, old := range found {
-			if len(taken) >= c.Jobs {
-				break
+		for _, id := range ids {
+			old, ok := s.d.rows[id]
+			if !ok || old.job.Ended() || old.job.Home != from {
+				continue
 			}
-			need := old.job.Remaining()
-			if len(taken) > 0 && sum+need > c.Iterations {
-				break
-			}
-			sum += need
 			now, _ := old.job.Rehome(s.name)
 			s.put(old, now, old.ext, jobs.ID{}, false)
 			taken = append(taken, now)

@@ -21,7 +21,7 @@ type nodeStore interface {
 	Record(ctx context.Context, facts []store.Fact) ([]store.Effect, error)
 	Refresh(ctx context.Context, before time.Time, limit int) (int, error)
 	Expire(ctx context.Context) (int, error)
-	TakeOver(ctx context.Context, from string, c jobs.Capacity) ([]jobs.Job, error)
+	TakeOverJobs(ctx context.Context, ids []jobs.ID, from string) ([]jobs.Job, error)
 	GiveAway(ctx context.Context, ids []jobs.ID, to string) ([]jobs.ID, error)
 	Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error)
 	pull.Store

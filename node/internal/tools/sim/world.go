@@ -290,14 +290,9 @@ func (w *world) lease(n *node) {
 		return
 	}
 	if from := n.eng.MayTakeOver(); from != "" {
-		lanes := 1 + w.rng.IntN(2)
-		c := jobs.Capacity{Jobs: lanes, Iterations: 1 << 40}
-		taken, err := n.rows.TakeOver(ctx, from, c)
+		taken, err := n.rows.TakeOverJobs(ctx, w.pickOpenJobs(n), from)
 		if err != nil {
 			w.violate("I12", nil, "%v: %v", n, err)
-		}
-		if len(taken) > lanes {
-			w.violate("I13", w.job(taken[lanes].ID), "%v leases %d jobs and takes over %d", n, lanes, len(taken))
 		}
 		w.stats.TakenOver += len(taken)
 		return
@@ -306,15 +301,19 @@ func (w *world) lease(n *node) {
 	if !peer.up || w.link != [2]bool{true, true} {
 		return
 	}
-	var ids []jobs.ID
-	for range 3 {
-		if j := w.pickJob(peer, true); j != nil && !slices.Contains(ids, j.id) {
-			ids = append(ids, j.id)
-		}
-	}
-	moved, err := peer.rows.GiveAway(ctx, ids, n.name)
+	moved, err := peer.rows.GiveAway(ctx, w.pickOpenJobs(peer), n.name)
 	if err != nil {
 		w.violate("I12", nil, "%v: %v", peer, err)
 	}
 	w.stats.Stolen += len(moved)
+}
+
+// pickOpenJobs returns a few jobs that are open at n. Replication must work whichever jobs a real node would move.
+func (w *world) pickOpenJobs(n *node) (ids []jobs.ID) {
+	for range 3 {
+		if j := w.pickJob(n, true); j != nil && !slices.Contains(ids, j.id) {
+			ids = append(ids, j.id)
+		}
+	}
+	return ids
 }
