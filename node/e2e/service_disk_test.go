@@ -260,7 +260,7 @@ func fillAtMost(name string, maxBytes int64) error {
 }
 
 // With a limit of one byte, every file system is too large, and a broken check does no harm.
-func TestFill_refusesALargeFileSystem(t *testing.T) {
+func TestHarness_fillRefusesALargeFileSystem(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "ballast")
 	if err := fillAtMost(name, 1); !errors.Is(err, errLargeDisk) {
 		t.Errorf("got %v, want %v", err, errLargeDisk)
