@@ -45,7 +45,7 @@ type sharedState struct {
 	FreePlan   bool `json:"f,omitempty"` // the leader pauses because the Free plan allows none of the types
 	Unverified bool `json:"v,omitempty"` // the leader pauses because AWS is verifying the account
 
-	Pause     string    `json:"why,omitempty"` // the leader's pauseReason; an older release reads only the two fields above
+	Pause     string    `json:"why,omitempty"` // the leader's pauseReason; releases before 0.7.0 read only the two fields above
 	Readiness readiness `json:"launch,omitempty"`
 
 	StalledBy  Limit  `json:"stall,omitempty"`   // the leader's Stall.Limit
@@ -54,7 +54,7 @@ type sharedState struct {
 
 	Spent *subtotal `json:"spent,omitempty"` // today's total; releases before 0.12.0 ignore it
 
-	Decision *sharedDecision `json:"decision,omitempty"` // only from a leader, and not from an older release
+	Decision *sharedDecision `json:"decision,omitempty"` // only from a leader, and not before 0.9.0
 
 	Handlers bool           `json:"h,omitempty"` // the node launches for handler programs
 	Versions versionRecords `json:"r,omitempty"`

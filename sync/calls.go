@@ -20,14 +20,14 @@ type client struct {
 	mon  *monitor
 	now  func() time.Time
 
-	// isPeerSilentlyStale reports whether the peer cannot store rows, and is of a release that does not report that.
+	// isPeerSilentlyStale reports whether the peer cannot store rows, and runs 0.4.0 or older, which does not report that.
 	isPeerSilentlyStale func() bool
 }
 
 const (
 	findTimeout  = 500 * time.Millisecond
 	stealTimeout = 2 * time.Second
-	// maxSteal bounds the jobs that one call of Steal moves.
+	// maxSteal bounds the jobs that one fetch or steal asks for.
 	maxSteal = 2048
 	// maxReply bounds a response: 100,000 results are about 20 MB.
 	maxReply = 64 << 20
@@ -114,34 +114,4 @@ func (s *server) serveFind(w http.ResponseWriter, r *http.Request) {
 	}
 	body, _ := json.Marshal(encodeFoundJob(v, s.now())) // plain fields never fail
 	writeBody(w, body)
-}
-
-type stealCall struct {
-	caller
-	Max int `json:"max"`
-}
-
-type stealReply struct {
-	IDs []jobs.ID `json:"ids"`
-}
-
-// Steal requests that the peer move up to max waiting jobs to this node, and returns how many it moved. The rows arrive through the
-// feed.
-func (cl *client) Steal(ctx context.Context, max int) (int, error) {
-	var out stealReply
-	if err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/steal", stealCall{cl.net.caller, max}, &out); err != nil {
-		return 0, err
-	}
-	cl.mon.count.stolen.Add(int64(len(out.IDs)))
-	return len(out.IDs), nil
-}
-
-func (s *server) serveSteal(w http.ResponseWriter, r *http.Request) {
-	serveCall(s, w, r, func(ctx context.Context, c *stealCall) (any, error) {
-		ids, err := s.host.GiveAway(ctx, c.Node, min(max(c.Max, 0), maxSteal))
-		if err != nil {
-			return nil, err
-		}
-		return stealReply{IDs: ids}, nil
-	})
 }

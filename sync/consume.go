@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/sync/wire"
 )
 
 // A consuming pull delivers each result to a client once. This file has the calls between the nodes; package pull
@@ -86,8 +85,8 @@ type pullReplyBody struct {
 }
 
 // Pull performs the peer's part of a consuming pull. The error wraps ErrNoPeer if the peer is
-// unreachable or times out; the reservations then expire shortly. A peer without support for
-// reservations marks results as delivered immediately, and accepts only PullHold.
+// unreachable or times out; the reservations then expire shortly. A peer of 0.1.0 has no
+// reservations: it marks results as delivered immediately, and accepts only PullHold.
 func (cl *client) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 	if !cl.peer.Holds() {
 		if c.Do != PullHold {
@@ -165,54 +164,11 @@ func (e *Engine) ReadTo(ctx context.Context, l jobs.LSeq) bool {
 	}
 }
 
-// consumeCall fetches the peer's results and marks them as delivered in the same step, as in releases before wire.SchemaHold:
-// a lost response loses the results. With Again, only results already recorded for the key are returned.
-type consumeCall struct {
-	caller
-	Top   int    `json:"top"`
-	Key   string `json:"key,omitempty"`
-	Again bool   `json:"again,omitempty"`
-	Owner string `json:"owner,omitempty"` // restricts the results to this owner's jobs
-}
-
-type consumeReply struct {
-	Results []resultBody `json:"results"`
-}
-
 type resultBody struct {
 	ID         jobs.ID `json:"id"`
 	Value      []byte  `json:"value"`
 	Iterations uint64  `json:"iterations"`
 	DoneAt     int64   `json:"done_at"` // microseconds
-}
-
-// Consume fetches results from a peer that does not support reservations and so marks the results as
-// delivered at once. The error wraps ErrNoPeer if the peer is unreachable; any marked results are then
-// available only under the same key. If ctx is restricted to an owner, so are the results, and a peer
-// without support for owners is not called.
-func (cl *client) Consume(ctx context.Context, top int, key string, again bool) ([]jobs.Result, error) {
-	var out consumeReply
-	owner := jobs.ViewOf(ctx)
-	if owner != "" && cl.peer.identity().Schema < wire.SchemaOwner {
-		return nil, ErrNoPeer
-	}
-	if err := cl.net.call(ctx, consumeTimeout, http.MethodPost, "/peer/consume", consumeCall{cl.net.caller, top, key, again, owner}, &out); err != nil {
-		return nil, err
-	}
-	return decodeResults(out.Results)
-}
-
-func (s *server) serveConsume(w http.ResponseWriter, r *http.Request) {
-	serveCall(s, w, r, func(ctx context.Context, c *consumeCall) (any, error) {
-		if c.Owner != "" {
-			ctx = jobs.WithView(ctx, c.Owner)
-		}
-		found, err := s.host.ConsumeHere(ctx, max(c.Top, 0), c.Key, c.Again)
-		if err != nil {
-			return nil, err
-		}
-		return consumeReply{Results: encodeResults(found)}, nil
-	})
 }
 
 // Results is a list of results that is encoded as in the other calls.

@@ -106,6 +106,7 @@
 //	onequeue.go    fetches waiting hash jobs, and forwards reports on running ones
 //	runs.go        the heartbeats of runs
 //	query.go       other state that is not replicated
+//	oldpeer.go     the calls and checks that only peers of 0.9.0 or older need
 //
 // Package wire has the messages and their encoding; package gossip runs memberlist.
 package sync

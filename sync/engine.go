@@ -62,7 +62,7 @@ type Host interface {
 	Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error)
 	// PullHere does this node's part when the peer serves a pull that consumes results (marks them as delivered).
 	PullHere(ctx context.Context, c PullCall) (PullReply, error)
-	// ConsumeHere is like PullHere for a peer of an earlier release: it returns results whose home is this node and marks them as
+	// ConsumeHere is like PullHere for a peer of 0.1.0: it returns results whose home is this node and marks them as
 	// delivered. If "again" is set, it returns only the results that were delivered for the key before.
 	ConsumeHere(ctx context.Context, top int, key string, again bool) ([]jobs.Result, error)
 	// GiveAway makes another node the home of up to max queued jobs, if worthwhile, and returns those jobs.

@@ -42,7 +42,7 @@ type leasedReply struct {
 }
 
 // Leased lists the jobs that the peer has leased; see Leaser. The page is empty if the
-// peer's release lacks the route.
+// peer runs 0.1.0, which lacks the route.
 func (cl *client) Leased(ctx context.Context, ids []jobs.ID, after jobs.ID, limit int) (LeasedPage, error) {
 	var r leasedReply
 	err := cl.net.call(ctx, findTimeout, http.MethodPost, "/peer/leased", leasedCall{cl.net.caller, ids, after, limit}, &r)

@@ -289,18 +289,10 @@ func (co *core) IsFollowing() bool {
 
 // canPeerStore reports whether the peer, according to its own reports, can store rows; mu is held.
 func (v *peerView) canPeerStore() bool {
-	if v.load.Storage == wire.StorageUnknown {
+	if v.load.Storage == wire.StorageUnknown { // as from a peer of 0.4.0 or older
 		return !v.hasNoRoom
 	}
 	return v.load.Storage == wire.StorageWorks
-}
-
-// isPeerSilentlyStale reports whether the peer cannot store rows, and is of a release that does not report that.
-func (co *core) isPeerSilentlyStale() bool {
-	now := co.now()
-	co.mu.Lock()
-	defer co.mu.Unlock()
-	return co.peer.load.Storage == wire.StorageUnknown && co.state.isStalled(now) && co.feedReader.progress != readingAfterFailure
 }
 
 // addState adds to l whether this node is behind, and whether it stores the peer's rows.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 
-	"workmanager/jobs"
 	"workmanager/sync/wire"
 )
 
@@ -51,27 +50,11 @@ func (p *pairing) checkIdentity(id wire.Identity) *wire.Refusal {
 	return nil
 }
 
-// lacksPrograms reports whether a node's release predates program jobs.
-func lacksPrograms(id wire.Identity) bool {
-	return id.ProtoMax < jobs.ProtoPrograms
-}
-
-// refuseWithoutPrograms refuses a node that would mistake program jobs for hash jobs.
-func (p *pairing) refuseWithoutPrograms(id wire.Identity) *wire.Refusal {
-	return wire.Refusef(wire.RefusedKinds, "node %s has program jobs, which the release of node %s does not support; upgrade %[2]s", p.me.Node, id.Node)
-}
-
 func (p *pairing) neededProtocol() int {
 	if p.blobs == nil {
 		return 0
 	}
 	return p.blobs.NeededProtocol()
-}
-
-// refuseOldProtocol refuses a node that would ignore the delays, limits or groups of stored jobs.
-func (p *pairing) refuseOldProtocol(id wire.Identity) *wire.Refusal {
-	return wire.Refusef(wire.RefusedKinds, "node %s needs %s, which the release of node %s does not support; upgrade %[3]s",
-		p.me.Node, jobs.ProtocolFeatures(p.neededProtocol()), id.Node)
 }
 
 // storePeer stores a node that was admitted as the peer, if there was none.

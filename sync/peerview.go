@@ -218,44 +218,12 @@ func (v *peerView) recordLoad(now time.Time, l Load, isSameBoot bool) {
 	v.load, v.loadAt = l, now
 }
 
-func (v *peerView) recordRoom(room int64) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.hasNoRoom = room == 0
-}
-
 // hasRead reports whether this node has read the feed of the peer's current boot up to l.
 func (v *peerView) hasRead(l jobs.LSeq) bool {
 	c := v.store.Reading().Cursor
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return c.Boot == v.hello.Boot && c.Covers(l)
-}
-
-// Holds reports whether the peer can reserve results for a response of this node.
-// Earlier releases mark results as delivered immediately.
-func (v *peerView) Holds() bool {
-	return v.identity().Schema >= wire.SchemaHold
-}
-
-// KeepsRetries reports whether the peer's release supports retries of failed jobs, and whether the
-// peer has reported its release since this node started. An older peer would revert a retried job to
-// failed, on both nodes.
-func (v *peerView) KeepsRetries() (keeps, isKnown bool) {
-	id := v.identity()
-	return id.Schema >= wire.SchemaRetries, id.Schema > 0
-}
-
-// KeepsContents is like KeepsRetries for program jobs.
-func (v *peerView) KeepsContents() (keeps, isKnown bool) {
-	id := v.identity()
-	return id.ProtoMax >= jobs.ProtoPrograms, id.ProtoMax > 0
-}
-
-// KeepsSchedules is like KeepsRetries for the jobs that need jobs.ProtoSchedules; see jobs.NeedsSchedules.
-func (v *peerView) KeepsSchedules() (keeps, isKnown bool) {
-	id := v.identity()
-	return id.ProtoMax >= jobs.ProtoSchedules, id.ProtoMax > 0
 }
 
 // PeerProtocol returns the peer's highest protocol version, or 0 if the peer has not reported it since

@@ -144,7 +144,7 @@ func (qs *quarantineSharer) shareRound(ctx context.Context) error {
 		return nil
 	}
 	_, err := qs.ShareQuarantines(ctx)
-	if errors.Is(err, ErrNoPeer) || errors.Is(err, errNotFoundAtPeer) { // the peer is unreachable, or runs an older release
+	if errors.Is(err, ErrNoPeer) || errors.Is(err, errNotFoundAtPeer) { // the peer is unreachable, or predates 0.1.0
 		return nil
 	}
 	return err

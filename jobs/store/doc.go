@@ -86,7 +86,7 @@
 //	results.go                 lists the results of hash jobs
 //	results_ended.go           the feed of ended program jobs
 //	results_scan.go            searches both feeds, a window at a time
-//	results_pull.go            consumes results
+//	results_pull.go            finds the results that are not yet consumed
 //	results_delivery.go        reserves results, and marks them as delivered
 //	results_reservations.go    the reservations in memory
 //	results_bookmark.go        a reader's position at both nodes
@@ -165,6 +165,7 @@
 //	replica_protocol.go        what the peer's release supports, and what this store needs
 //	replica_quarantine.go      quarantined workers, and values to recompute
 //	replica_sweep.go           drops progress that may be a quarantined worker's
+//	oldpeer.go                 what only peers of 0.4.0 or older need, of any part
 //
 // [Browser] answers the queries of the dashboard and the command line:
 //

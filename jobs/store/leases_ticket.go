@@ -20,7 +20,7 @@ import (
 // either node accepts a ticket.
 //
 // A ticket consists of the job ID, the attempt number, the terms, and an HMAC of these. A short ticket has
-// no terms. Earlier releases support only short tickets, so a node issues those while its peer runs such a release.
+// no terms. Releases up to 0.4.0 support only short tickets, so a node issues those while its peer runs such a release.
 type ticket struct {
 	id             jobs.ID
 	attempt        int          // not unique: during a partition, both nodes can lease the job
@@ -89,19 +89,6 @@ type TicketPeer interface {
 	PeerProtocol() int
 	// Skew returns the peer's clock minus this node's, as last seen.
 	Skew() time.Duration
-}
-
-// protoTicketTerms is the first protocol version whose tickets carry the action and the limits of their lease.
-const protoTicketTerms = 4
-
-// needsShortTickets reports whether there is a peer that may support only short tickets.
-func (w *leaseWriter) needsShortTickets() bool {
-	if p := w.tickets.opt.TicketPeer; p != nil {
-		if version := p.PeerProtocol(); version > 0 {
-			return version < protoTicketTerms
-		}
-	}
-	return w.peer.hasPeer() && w.release.peerProtocol.Load() < protoTicketTerms
 }
 
 // startOf returns when the lease of a ticket with terms began, by this node's clock.

@@ -78,18 +78,6 @@ func (s *Replica) NotePeerProtocol(ctx context.Context, version int) error {
 	return err
 }
 
-// PeerIsOlder reports whether the peer's release, as last reported, does not support retries.
-func (s *Replica) PeerIsOlder() bool { return s.release.olderPeer.Load() }
-
-// NotePeer stores the value for PeerIsOlder.
-func (s *Replica) NotePeer(ctx context.Context, older bool) error {
-	err := s.saveMeta(ctx, "older_peer", older)
-	if err == nil {
-		s.release.olderPeer.Store(older)
-	}
-	return err
-}
-
 func (s *Replica) saveMeta(ctx context.Context, key string, value any) error {
 	return s.write(ctx, 1, func(w *writer) error { return w.db.exec(replaceMetaSQL, key, value) })
 }

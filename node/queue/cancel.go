@@ -101,7 +101,7 @@ func (q *Queue) completedAtPeer(ctx context.Context, outcomes []*jobs.Outcome) (
 	}
 	arg, _ := json.Marshal(ids) // encoding IDs cannot fail
 	body, err := q.pair.Query(ctx, completedTopic, string(arg))
-	// An earlier release lacks this query, so ask for each job separately.
+	// A peer of 0.2.0 or older lacks this query, so ask for each job separately.
 	if jobs.CodeOf(err) == jobs.CodeNotFound {
 		for _, id := range ids {
 			v, found, err := q.pair.Find(ctx, id)

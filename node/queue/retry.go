@@ -51,15 +51,6 @@ func (q *Queue) fetchInputs(ctx context.Context, id jobs.ID) error {
 	return err
 }
 
-// peerSupportsRetries reports whether the peer's release supports retries. For an offline peer it
-// reports what was last known, because the peer may return without an upgrade.
-func (q *Queue) peerSupportsRetries() bool {
-	if supports, known := q.pair.KeepsRetries(); known {
-		return supports
-	}
-	return !q.store.Replica.PeerIsOlder()
-}
-
 // savePeerRelease commits what the peer's release supports.
 func (q *Queue) savePeerRelease(ctx context.Context) error {
 	if version := q.pair.PeerProtocol(); version > 0 && version != q.store.Replica.PeerProtocol() {

@@ -15,7 +15,7 @@ import (
 	"workmanager/web/api"
 )
 
-// Topics of queries for a summary and for a Place. Release 0.9.0 lacks both.
+// Topics of queries for a summary and for a Place. Releases up to 0.9.0 lack both.
 const summaryTopic, placeTopic = "hash-summary", "hash-place"
 
 const (

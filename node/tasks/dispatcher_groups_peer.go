@@ -42,7 +42,7 @@ func (d *Dispatcher) queryPeerOrder(ctx context.Context, questions []jobs.OrderQ
 }
 
 func (d *Dispatcher) fetchAnswers(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.OrderAnswer, error) {
-	if d.pair.PeerProtocol() >= jobs.ProtoOrder {
+	if d.pair.PeerProtocol() >= jobs.ProtoOrder { // a peer of 0.5.0 is asked for permits instead
 		if !d.pair.IsFeedArriving() || !d.pair.Connected() { // a call to a peer that hangs would delay the failover
 			return nil, peersync.ErrNoPeer
 		}
@@ -111,7 +111,7 @@ func (d *Dispatcher) ConfirmOrder(ctx context.Context, questions []jobs.OrderQue
 	return answers, nil
 }
 
-// confirmPermits is ConfirmOrder without the reasons, for peers older than jobs.ProtoOrder.
+// confirmPermits is ConfirmOrder without the reasons, which a peer of 0.5.0 does not ask for.
 func (d *Dispatcher) confirmPermits(ctx context.Context, questions []jobs.Permit) ([]jobs.Admission, error) {
 	answers := make([]jobs.Admission, len(questions))
 	if !d.isApplyingPeerChanges() {

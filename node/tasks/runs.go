@@ -99,20 +99,6 @@ func (rs *Runs) SyncRuns(ctx context.Context) {
 	rs.importRuns(theirs)
 }
 
-// peerSupportsHeartbeats reports whether the peer's status report, valid for peerReportTTL, announces support for
-// heartbeats. A stale report is fetched again if the peer's release has program jobs (KeepsContents).
-func (rs *Runs) peerSupportsHeartbeats(ctx context.Context) bool {
-	announced := func() (takes, isFresh bool) {
-		report, receivedAt := rs.peer.lastReport()
-		return report.TakesRuns, rs.now().Sub(receivedAt).Abs() <= peerReportTTL
-	}
-	takes, isFresh := announced()
-	if keeps, _ := rs.pair.KeepsContents(); !isFresh && keeps && rs.exchange(ctx) == nil {
-		takes, isFresh = announced()
-	}
-	return takes && isFresh
-}
-
 func (rs *Runs) forwardHeartbeats(ctx context.Context) {
 	for {
 		select {

@@ -93,7 +93,7 @@ type Load struct {
 	ParkedFor time.Duration // age of the oldest parked job
 
 	Storage  Storage
-	IsBehind bool // the node leaves all decisions to the receiver; never set by an earlier release
+	IsBehind bool // the node leaves all decisions to the receiver; always false before 0.6.0
 	IsStale  bool // the node is behind because it could not store the receiver's rows
 
 	MinRetention time.Duration // the age from which the node lets ended jobs be deleted early; 0 for never, and up to 0.8.0
@@ -116,7 +116,7 @@ type Storage uint8
 
 // The states of a node's storage.
 const (
-	StorageUnknown Storage = iota // an earlier release does not report it
+	StorageUnknown Storage = iota // releases up to 0.4.0 do not report it
 	StorageWorks
 	StorageFails
 )

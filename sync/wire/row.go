@@ -46,14 +46,14 @@ const (
 // rollbacks therefore sees no checkpoint in the row, and newer releases ignore any that the older release keeps or adds.
 const restartedBytes = 8 + len(jobs.Value{})
 
-// SchemaRungs is the first schema with kept checkpoints. An older peer stores checkpoints as unknown
+// SchemaRungs is the first schema with kept checkpoints. A peer before 0.1.0 stores checkpoints as unknown
 // fields, limited to maxExt bytes, and so is sent only the first FewRungs. Once that peer is upgraded,
 // the nodes' periodic comparison of their rows delivers the rest.
 const (
 	SchemaRungs = 3
 	FewRungs    = 60
 	SchemaOwner = 4 // the first schema in which jobs have owners
-	SchemaHold  = 7 // the first schema that can reserve results for a response
+	SchemaHold  = 7 // the first schema that can reserve results for a response; 0.1.0 has schema 6
 	// SchemaRetries is the first in which a failed job can be retried.
 	SchemaRetries = 7
 )
