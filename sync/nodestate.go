@@ -80,7 +80,7 @@ type feedReader struct {
 
 // record notes the outcome of the commit of a chunk that was requested at askedAt. After a stall, the feed may have
 // grown far beyond c.
-func (in *feedReader) record(now, askedAt time.Time, c *jobs.Chunk, err error, isPeerBehind bool) {
+func (in *feedReader) record(now, askedAt time.Time, c *jobs.Chunk, err error, isPeerBehind, isPeerRefilling bool) {
 	in.err = err
 	switch {
 	case err != nil, now.Sub(in.startedAt) >= stallTimeout:
@@ -90,6 +90,7 @@ func (in *feedReader) record(now, askedAt time.Time, c *jobs.Chunk, err error, i
 		in.progress = readToEnd
 	case in.progress == awaitingPeer: // the new peer has jobs, so this node may be an empty replacement for a lost node
 		in.progress = readingAfterStart
+	case c.Next.Refilling() && !isPeerRefilling: // this node may lack most jobs, so only the peer may stop waiting
 	case in.isBehind() && isPeerBehind && in.isFeedGrowingTooFast(c):
 		in.progress = readingAlone // both nodes are behind; if both waited to reach the end, neither would ever serve
 	}

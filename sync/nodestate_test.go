@@ -14,7 +14,8 @@ import (
 // stateTest drives the core of a node that has just started.
 type stateTest struct {
 	*core
-	now time.Time
+	now    time.Time
+	backTo jobs.LSeq // of this node's cursor
 }
 
 // pass lets time pass in steps, with a frame before each if hasFrames.
@@ -38,7 +39,8 @@ func (s *stateTest) commitReply(askedAt time.Time, at, head jobs.LSeq, err error
 		s.feedReader.startedAt = s.now
 	}
 	s.state.committing = false
-	s.feedReader.record(s.now, askedAt, &jobs.Chunk{More: at < head, Next: jobs.Cursor{At: at, SeenHead: head}}, err, s.peer.load.IsBehind)
+	next := jobs.Cursor{At: at, SeenHead: head, BackTo: s.backTo}
+	s.feedReader.record(s.now, askedAt, &jobs.Chunk{More: !isAtEnd(next), Next: next}, err, s.peer.load.IsBehind, s.state.peerCursor.Refilling())
 	s.Step()
 }
 
@@ -84,6 +86,8 @@ func TestNodeState(t *testing.T) {
 	peerFull := func(s *stateTest) { s.peer.load.Storage = wire.StorageFails }
 	peerOlder := func(s *stateTest) { s.peer.load.Storage = wire.StorageUnknown }
 	noBlobRoom := func(s *stateTest) { s.peer.recordRoom(0) }
+	refills := func(s *stateTest) { s.backTo = 5 }
+	peerRefills := func(s *stateTest) { s.state.peerCursor = jobs.Cursor{At: 9, SeenHead: 9, BackTo: 5} }
 	outrun := events{read(10, 100), read(100, 200)}
 
 	for _, c := range []struct {
@@ -131,6 +135,11 @@ func TestNodeState(t *testing.T) {
 		{"outrun beside a current peer", outrun, StateBehind},
 		{"outrun beside a peer that is behind", slices.Concat(events{peerBehind}, outrun), StateAlone},
 		{"gaining on a peer that is behind", events{peerBehind, read(10, 100), read(100, 120), read(120, 125)}, StateBehind},
+		{"outrun while this node refills", slices.Concat(events{peerBehind, refills}, outrun), StateBehind},
+		{"outrun while the peer refills", slices.Concat(events{peerBehind, peerRefills}, outrun), StateAlone},
+		{"outrun while both refill", slices.Concat(events{peerBehind, refills, peerRefills}, outrun), StateAlone},
+		{"a current node begins to refill", slices.Concat(events{readAll, peerBehind, refills}, outrun), StateCurrent},
+		{"a node that is alone begins to refill", slices.Concat(events{readAll, cut, peerBehind, refills}, outrun), StateAlone},
 
 		{"refused rows", events{readAll, refuse}, StateBehind},
 		{"catching up after a refusal", events{readAll, refuse, readPart}, StateBehind},

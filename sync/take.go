@@ -81,7 +81,7 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 	co.state.committing = false
 	co.state.lastFrameAt = now
 	if current || err != nil {
-		co.feedReader.record(now, req.Now, &c, err, co.peer.load.IsBehind || co.peer.load.IsStale)
+		co.feedReader.record(now, req.Now, &c, err, co.peer.load.IsBehind || co.peer.load.IsStale, co.state.peerCursor.Refilling())
 	}
 	if err == nil {
 		co.effects.ack(req.EffectsTo)
