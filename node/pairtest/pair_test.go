@@ -82,6 +82,7 @@ func runVirtualPair(t *testing.T, seed int, scenario func(*virtualPair)) (err er
 			p.x.crash()
 			p.y.crash()
 			p.pending.Wait()
+			time.Sleep(time.Second) // net/http lingers before it closes a connection with an unread body
 			if v, ok := r.(violation); ok {
 				err = fmt.Errorf("seed %d: %s\nafter:\n\t%s", seed, v, strings.Join(p.trace, "\n\t"))
 			} else if r != nil {
