@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/lease"
 )
 
 const (
@@ -34,6 +35,9 @@ func TestOneQueue(t *testing.T) {
 		"critical_chain_of_peer_starts_early":    criticalChainStartsEarly,
 		"critical_path_follows_reported_lanes":   criticalPathFollowsLanes,
 		"busy_nodes_move_no_small_jobs":          busyNodesMoveNothing,
+		"first_worker_to_arrive_moves_few_jobs":  firstWorkerMovesFewJobs,
+		"tiny_jobs_stay_while_leased_in_bulk":    tinyJobsStayDuringDrain,
+		"jobs_that_just_moved_stay_in_order":     movedJobsStayInOrder,
 		"silent_peer_costs_at_most_a_second":     silentPeerCostsASecond,
 		"restarts_keep_lease_and_checkpoints":    restartsKeepLease,
 	} {
@@ -71,7 +75,10 @@ func (p *virtualPair) drainBacklogOfX(atX int, roundTrip time.Duration) {
 		ids = append(ids, jobstest.Enqueue(p.t, p.x.queue, hashWorkers, 0)...)
 		p.sleep(jobTime)
 	}
+
+	defer p.startGossip()() // without it, a round trip of a second makes the peer count as dead
 	p.setRoundTrip(roundTrip)
+	p.sleep(time.Millisecond) // a write at the same instant as the connection's last one would have no latency
 
 	start := time.Now()
 	var workers sync.WaitGroup
@@ -173,6 +180,59 @@ func busyNodesMoveNothing(p *virtualPair) {
 			p.require(n.pair.Peer().Counters.Stolen == 0, "jobs have moved to %s", n)
 		}
 	}
+}
+
+// firstWorkerMovesFewJobs has a fleet whose first worker happens to ask y. Its share then seems to be the whole backlog,
+// which x would have to fetch back for the other workers.
+func firstWorkerMovesFewJobs(p *virtualPair) {
+	const backlog = 600
+	jobstest.Enqueue(p.t, p.x.queue, backlog, 0)
+	p.sleep(heartbeats)
+
+	for i := range hashWorkers {
+		n := p.x
+		if i == 0 {
+			n = p.y
+		}
+		p.require(len(n.leaseChains(nthWorker(i), 1)) == 1, "worker %d is idle", i)
+		p.sleep(heartbeats)
+	}
+	p.require(p.countMoves() < backlog/2, "got %d moves, want fewer than %d", p.countMoves(), backlog/2)
+}
+
+// tinyJobsStayDuringDrain has jobs that cost less to compute than to move, since a move is a write at both nodes.
+func tinyJobsStayDuringDrain(p *virtualPair) {
+	batch := make([]jobs.Job, 3*lease.BulkJobs)
+	for i := range batch {
+		batch[i] = jobstest.Fresh(p.t, 10, 0)
+	}
+	_, err := p.x.queue.Enqueue(p.ctx, batch, jobs.AckDefault)
+	p.must(err)
+
+	p.x.leaseChains(nthWorker(0), lease.BulkJobs)
+	p.sleep(heartbeats)
+	p.y.leaseChains(nthWorker(1), lease.BulkJobs)
+	p.require(p.countMoves() == 0, "got %d moves during the drain, want 0", p.countMoves())
+
+	p.sleep(2 * time.Second)
+	got := len(p.y.leaseChains(nthWorker(1), lease.BulkJobs))
+	p.require(got == lease.BulkJobs, "got %d leases after the drain has stopped, want %d", got, lease.BulkJobs)
+}
+
+// movedJobsStayInOrder has a worker ask x after all urgent jobs have moved to y, and before y's heartbeat shows them.
+func movedJobsStayInOrder(p *virtualPair) {
+	jobstest.Enqueue(p.t, p.x.queue, 8, 0)
+	urgent := jobstest.Enqueue(p.t, p.x.queue, 8, 9)
+	p.sleep(heartbeats)
+
+	p.y.leaseChains(nthWorker(0), 1)
+	got := countLeased(p.x.leaseChains(nthWorker(1), 4), urgent)
+	p.require(got == 4, "got %d urgent jobs, want 4", got)
+}
+
+// countMoves returns the number of jobs that both nodes have fetched.
+func (p *virtualPair) countMoves() int64 {
+	return p.x.pair.Peer().Counters.Stolen + p.y.pair.Peer().Counters.Stolen
 }
 
 func silentPeerCostsASecond(p *virtualPair) {
