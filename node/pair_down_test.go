@@ -76,8 +76,8 @@ func TestPair_worksWhileThePeerIsDown(t *testing.T) {
 					moved++
 				}
 			}
-			if most := len(taken) + 4; moved < len(taken) || moved > most { // the node takes four early for a worker that is busy
-				t.Errorf("%d jobs moved for %d leases, want %d at most: take-over is one by one", moved, len(taken), most)
+			if most := len(taken) + 4; moved < len(taken) || moved > most { // four long jobs wait for each core
+				t.Errorf("%d jobs moved for %d leases, want at most %d", moved, len(taken), most)
 			}
 			if _, err := d.a.queue.Job(t.Context(), jobstest.Fresh(d.t, 5, 0).ID, 0); jobs.CodeOf(err) != jobs.CodeUnavailable {
 				t.Errorf("a job that may be on the dead peer only: %v, want unavailable", err)

@@ -22,9 +22,9 @@ import (
 //     together. If it started later, it would still run after all other jobs ended.
 //
 // Lower priorities get a share of the work, so that a stream of urgent jobs cannot starve other jobs:
-// of every lowPriorityRatio+1 iterations granted while a lower priority waits, one may go to the lower-priority
+// of every LowPriorityRatio+1 iterations granted while a lower priority waits, one may go to the lower-priority
 // job with the earliest deadline. That job is granted when the accumulated share covers its iterations. So
-// a job waits at most until the higher priorities were granted lowPriorityRatio times the iterations of the job
+// a job waits at most until the higher priorities were granted LowPriorityRatio times the iterations of the job
 // and of the lower-priority jobs ahead.
 //
 // All of that costs O(log n) for n waiting jobs. Nothing depends on a measured
@@ -55,9 +55,9 @@ const (
 	// minLongIterations is the fewest remaining iterations with which a job can be on the critical path: two seconds on a
 	// lane. Smaller jobs are not added to the heap byLength.
 	minLongIterations = 2 * laneRate
-	// lowPriorityRatio is how many iterations higher priorities are granted per iteration of waiting lower
+	// LowPriorityRatio is how many iterations higher priorities are granted per iteration of waiting lower
 	// priorities.
-	lowPriorityRatio = 16
+	LowPriorityRatio = 16
 )
 
 // jobQueue holds the waiting jobs of one priority.
@@ -191,7 +191,7 @@ func (o *grantOrder) grant(e *entry) {
 	case low == nil && !o.peer.hasLower(top, Head{}):
 		o.lowPriorityCredit = 0
 	default:
-		o.lowPriorityCredit += float64(e.remaining()) / lowPriorityRatio
+		o.lowPriorityCredit += float64(e.remaining()) / LowPriorityRatio
 	}
 	l.grantedEarly = e != l.byDeadline[0].e
 	o.remove(e)

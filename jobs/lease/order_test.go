@@ -19,7 +19,7 @@ const (
 	laneRate         = 500_000
 	allowanceFactor  = 10
 	maxAllowance     = 24 * time.Hour
-	lowPriorityRatio = 16
+	LowPriorityRatio = 16
 )
 
 // sized returns job i with so many iterations, enqueued that long after the epoch.
@@ -163,8 +163,8 @@ func TestOrder_low_priorities_get_their_share(t *testing.T) {
 		}
 	}
 	// Job 1 is older, whatever its priority among the lower ones.
-	if low[0] < 5000*lowPriorityRatio || low[0] > 5100*lowPriorityRatio || low[1] < 6000*lowPriorityRatio || low[1] > 6200*lowPriorityRatio {
-		t.Errorf("granted after %v urgent iterations, want %d and %d", low, 5000*lowPriorityRatio, 6000*lowPriorityRatio)
+	if low[0] < 5000*LowPriorityRatio || low[0] > 5100*LowPriorityRatio || low[1] < 6000*LowPriorityRatio || low[1] > 6200*LowPriorityRatio {
+		t.Errorf("granted after %v urgent iterations, want %d and %d", low, 5000*LowPriorityRatio, 6000*LowPriorityRatio)
 	}
 }
 
@@ -274,7 +274,7 @@ func FuzzOrder(f *testing.F) {
 					if low == nil {
 						lowPriorityCredit = 0
 					} else {
-						lowPriorityCredit += float64(want.need) / lowPriorityRatio
+						lowPriorityCredit += float64(want.need) / LowPriorityRatio
 					}
 				}
 				got := table.Grant(epoch, "w", jobs.Capacity{Jobs: 1}, 0)

@@ -182,7 +182,7 @@ func TestPair_takeOver(t *testing.T) {
 
 // TestPair_paused stops the peer's process in its tracks and lets it go on, as a
 // frozen machine does. It is as if it were dead, and then it is not: both go
-// on, nothing is lost, and few jobs are computed twice (I13).
+// on, nothing is lost, and few jobs are computed twice.
 //
 // Guarantee: hung-nodes.
 func TestPair_paused(t *testing.T) {
@@ -195,7 +195,7 @@ func TestPair_paused(t *testing.T) {
 		p.inStep()
 		sleeper := p.nodes()[round%2]
 		awake := sleeper.other()
-		l := b.paced(awake, rng, 4, true, 150*time.Millisecond) // a worker with jobs of its own takes over no other
+		l := b.paced(awake, rng, 4, true, 150*time.Millisecond)
 		var ids []string
 		for i := range 3 {
 			ids = append(ids, sleeper.underWay(fmt.Sprintf("long %d %d", round, i), iterations))
