@@ -46,6 +46,7 @@ type Cron struct {
 
 	failing atomic.Pointer[[]cron.Schedule] // see Failing
 
+	startedAt   time.Time // when this node started; see errAwaitingCopy
 	outOfSyncAt time.Time // when step last saw the nodes out of sync
 	horizon     time.Time // see advanceHorizon
 }
@@ -69,6 +70,7 @@ func newCron(cfg *Config, catalog *Catalog, blobs *Blobs, submit submitFunc, wit
 		now:         cfg.Now,
 		log:         cfg.Log,
 		table:       new(cronTable),
+		startedAt:   cfg.Now(),
 		outOfSyncAt: cfg.Now(),
 	}
 }

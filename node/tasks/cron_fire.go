@@ -30,6 +30,10 @@ const (
 	maxClockLead = time.Minute
 )
 
+// errAwaitingCopy delays a slot from before this node's start, while the node lacks part of the peer's history. A copy
+// brings a schedule before the jobs of its slots, and a job with a large output stays parked until that arrives.
+var errAwaitingCopy = errors.New("it waits until this node has copied the jobs of its peer, which may have run it")
+
 // cronEntry is a version of a schedule, and its progress at this node.
 type cronEntry struct {
 	cron.Schedule
@@ -40,6 +44,7 @@ type cronEntry struct {
 	checkedAt, dueAt time.Time // no slot is due between these two times
 	loggedSlot       string    // the latest slot whose failure was logged
 	refused          dueSlot   // the latest slot, if its submission failed; outlives its version's row, but not a restart
+	isAwaitingCopy   bool      // the latest check ended with errAwaitingCopy
 }
 
 // dueSlot is a slot, and the version of its schedule that was in effect at that time.
@@ -89,6 +94,8 @@ type slotSubmission struct {
 	dueSlot
 	entry *cronEntry // the newest version, which shows the outcome
 	order jobs.Order
+
+	awaitsCopy bool // see errAwaitingCopy
 }
 
 // fireSlots calls step until ctx is done. It has its own goroutine, because a submission waits for the peer.
@@ -110,9 +117,13 @@ func (c *Cron) step(ctx context.Context) error {
 	if pair.Paired() && !isInSync {
 		c.outOfSyncAt = now
 	}
-	// Call MayLease before load. If this node has caught up with its peer by then, the table has all changes that were
-	// copied from the peer while catching up.
+	if now.Before(c.startedAt) { // the clock was set back
+		c.startedAt = now
+	}
+	// Call MayLease and Reading before load. If this node has caught up with its peer by then, the table has all changes
+	// that were copied from the peer while catching up.
 	mayFire := pair.MayLease()
+	lacksHistory := c.replica.Reading().Amnesia
 	lag := pair.Lag()
 	table, err := c.load(ctx)
 	if err != nil || !mayFire { // if this node is behind, the peer may have removed a schedule
@@ -131,9 +142,13 @@ func (c *Cron) step(ctx context.Context) error {
 			continue
 		}
 		e.checkedAt = horizon
+		e.isAwaitingCopy = false
 		e.dueAt = e.calendar.Next(horizon).At
 		if d, found := table.latestSlot(e, oldest, horizon); found {
-			due = append(due, slotSubmission{dueSlot: d, entry: e, order: d.version.Job(c.cluster, d.slot)})
+			f := slotSubmission{dueSlot: d, entry: e, order: d.version.Job(c.cluster, d.slot)}
+			mayLackJob := lacksHistory || c.replica.Parked(f.order.ID)
+			f.awaitsCopy = mayLackJob && d.slot.At.Before(c.startedAt)
+			due = append(due, f)
 		}
 	}
 	c.fire(ctx, due, horizon)
@@ -217,10 +232,14 @@ func (c *Cron) isBelowFloor(slot cron.Slot) bool {
 	return slot.At.Before(floor) && !floor.After(c.now())
 }
 
-// prepare is prepareJob for the job of a slot. It returns an error if the slot is older than the schedule's catch-up time.
+// prepare is prepareJob for the job of a slot. It returns an error if the slot is older than the schedule's catch-up time,
+// or must wait for a copy.
 func (c *Cron) prepare(ctx context.Context, f *slotSubmission, now time.Time) error {
 	if catchUp := max(f.version.CatchUp, cron.MinCatchUp); now.Sub(f.slot.At) > catchUp {
 		return fmt.Errorf("it was missed by more than the catch-up time of %v", catchUp)
+	}
+	if f.awaitsCopy {
+		return errAwaitingCopy
 	}
 	return c.prepareJob(ctx, &f.order, f.version.Input)
 }
@@ -245,6 +264,7 @@ func (c *Cron) finish(ctx context.Context, f slotSubmission, now time.Time, err 
 		return
 	}
 	e.refused = f.dueSlot
+	e.isAwaitingCopy = errors.Is(err, errAwaitingCopy)
 	e.problem.Store(new(fmt.Sprintf("slot %s has no job: %v", f.slot.Local, err)))
 	if retryAt := now.Add(cronRetryDelay); retryAt.Before(e.dueAt) {
 		e.dueAt = retryAt
@@ -261,8 +281,11 @@ func (c *Cron) finish(ctx context.Context, f slotSubmission, now time.Time, err 
 func (c *Cron) prune(ctx context.Context, table *cronTable, now time.Time) error {
 	var ids []jobs.ID
 	for _, e := range table.superseded {
-		// If the change was made on a node whose clock is ahead, a slot of e may not be due here yet.
 		newest := table.newest[e.key()]
+		if newest.isAwaitingCopy { // the slot may belong to e, and must survive a restart
+			continue
+		}
+		// If the change was made on a node whose clock is ahead, a slot of e may not be due here yet.
 		if newest.IsRemoved || !now.Before(newest.ChangedAt) {
 			ids = append(ids, e.ID)
 		}
