@@ -103,15 +103,69 @@ call() {
 		set -- "$@" --page-size 1000
 		;;
 	esac
+
+	# The CLI renews a login before it sends a request, so the call is safe to repeat. It may
+	# have printed earlier pages, which are discarded.
+	if ! run_aws "$@"; then
+		[ "$(code)" = LoginFailed ] || return 1
+		renew_login
+		run_aws "$@" || return 1
+	fi
+	cat "$tmp/answer"
+}
+
+# run_aws ARGS... runs the AWS CLI once, and writes its output to $tmp/answer. The last --region counts.
+run_aws() {
 	printf '%s aws %s\n' "$(date -u +%Y-%m-%dT%H:%M:%SZ)" "$*" >>"$log"
-	LC_ALL=$user_locale aws --region "$region" --output text "$@" 2>"$tmp/err" || {
+	LC_ALL=$user_locale aws --region "$region" --output text "$@" >"$tmp/answer" 2>"$tmp/err" || {
 		printf '  %s\n' "$(cat "$tmp/err")" >>"$log"
 		return 1
 	}
 }
 
-# code prints the AWS error code of the last call, if any.
-code() { sed -n 's/.*An error occurred (\([A-Za-z0-9.]*\)).*/\1/p' "$tmp/err" | head -n 1; }
+# code prints the AWS error code of the last call, if any. It prints LoginFailed if the credentials
+# of 'aws login' could not be renewed, since the code of that request is not the code of the call.
+code() {
+	if grep -Eq "CreateOAuth2Token operation|'aws login'|login session (profile|token)" "$tmp/err"; then
+		say LoginFailed
+		return
+	fi
+	sed -n 's/.*An error occurred (\([A-Za-z0-9.]*\)).*/\1/p' "$tmp/err" | head -n 1
+}
+
+# configured NAME prints a setting of the AWS profile, or nothing.
+configured() { LC_ALL=$user_locale aws configure get "$1" 2>/dev/null || true; }
+
+# renew_login tries to renew the credentials of 'aws login'. Only the region of the login can do that,
+# but version 2.36 of the CLI asks the region of the command, and does not save the login's in the profile.
+renew_login() {
+	for login_region in $(issuer_regions) $(configured region) ${AWS_REGION:-} ${AWS_DEFAULT_REGION:-}; do
+		if run_aws sts get-caller-identity --region "$login_region"; then return; fi
+	done
+}
+
+# issuer_regions prints the regions of the CLI's cached logins. Each has an ID token, a JWT whose
+# issuer is https://REGION.signin.aws.amazon.com/signin. AWS does not document this.
+issuer_regions() {
+	sed -n 's/.*"idToken": *"[^."]*\.\([^."]*\).*/\1/p' "${AWS_LOGIN_CACHE_DIRECTORY:-${HOME:-}/.aws/login/cache}"/*.json 2>/dev/null |
+		decode_base64url | sed -n 's|.*"iss": *"https://\([a-z0-9-]*\)\.signin\..*|\1|p' | sort -u
+}
+
+# decode_base64url decodes each line. base64(1) needs padding, and its flags vary.
+decode_base64url() {
+	awk '{
+		n = bits = 0
+		for (i = 1; i <= length($0); i++) {
+			n = n * 64 + index("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_", substr($0, i, 1)) - 1
+			bits += 6
+			if (bits < 8) continue
+			bits -= 8
+			printf "%c", int(n / 2 ^ bits)
+			n %= 2 ^ bits
+		}
+		print ""
+	}'
+}
 
 # wait_for WHAT [SECONDS] sleeps between two polls. It prints what for, once per wait.
 wait_for() {
@@ -166,11 +220,34 @@ is_region_disabled() {
 	call sts get-caller-identity --region us-east-1 >/dev/null
 }
 
+# is_policy_denial reports whether a service control policy denied the last call. No permission overrides one.
+is_policy_denial() { grep -q 'service control policy' "$tmp/err"; }
+
+denial_advice() {
+	if ! is_policy_denial; then
+		say "These credentials lack a permission: ask the account's administrator to allow the action named above."
+		return
+	fi
+
+	new_state=''
+	[ -z "$(saved cluster)" ] || new_state=', with another --state'
+	say "A service control policy denies this in $region. If it limits regions, as in accounts from AWS's new sign-up," \
+		"setup needs an allowed one as --region$new_state." \
+		"Otherwise check such an account's spend limit, or ask the organization's administrator."
+}
+
+# login_advice names the deployment's region, in which every call can renew the new login.
+login_advice() {
+	login_profile=$(configured source_profile) # 'aws login' refuses a profile that assumes a role
+	[ -n "$login_profile" ] || login_profile=${AWS_PROFILE:-${AWS_DEFAULT_PROFILE:-}}
+	say "The AWS login has expired, or is for another region. Run this, and try again: aws login --region $region${login_profile:+ --profile \"$login_profile\"}"
+}
+
 # explain prints advice for the error of the last call, which it may overwrite.
 explain() {
 	case $(code) in
-	UnauthorizedOperation | AccessDenied | AccessDeniedException)
-		say "These credentials lack a permission: ask the account's administrator to allow the action named above." ;;
+	LoginFailed) login_advice ;;
+	UnauthorizedOperation | AccessDenied | AccessDeniedException) denial_advice ;;
 	AuthFailure | InvalidClientTokenId | SignatureDoesNotMatch | ExpiredToken | RequestExpired)
 		if is_region_disabled; then
 			say "These credentials work in us-east-1, so $region is probably not enabled for the account: choose another --region, or run 'aws account enable-region --region-name $region --region us-east-1'."
@@ -189,8 +266,9 @@ explain() {
 	OptInRequired) say "The account is not active in this region." ;;
 	'')
 		case $(cat "$tmp/err") in
+		*signin:CreateOAuth2Token*) denial_advice ;;
 		*redentials*)
-			say "No AWS credentials were found: run 'aws configure', or set AWS_PROFILE."
+			say "No AWS credentials were found: run 'aws login' or 'aws configure', or set AWS_PROFILE."
 			case $AWS_EC2_METADATA_DISABLED in [Tt][Rr][Uu][Ee])
 				say "On an EC2 instance with a role, set AWS_EC2_METADATA_DISABLED=false instead: without it the role is not used." ;;
 			esac
@@ -222,7 +300,7 @@ find_region() {
 		usage_error "--region $region: $state is the state of a deployment in $home_region; use another --state"
 	[ -n "$region" ] || region=$home_region
 	[ -n "$region" ] || region=${AWS_REGION:-${AWS_DEFAULT_REGION:-}}
-	[ -n "$region" ] || region=$(LC_ALL=$user_locale aws configure get region 2>/dev/null) || true
+	[ -n "$region" ] || region=$(configured region)
 	[ -n "$region" ] || usage_error "no region: pass --region, such as eu-central-1"
 	case $region in *[!a-z0-9-]*) usage_error "--region $region: expected a name such as eu-central-1" ;; esac
 }
@@ -305,8 +383,10 @@ list_addresses() {
 # releases. If the deployment has a lasting address, it prints a line in place of the resources.
 excuse_denial() {
 	[ "$(code)" = UnauthorizedOperation ] || return 1
+	denial='; these credentials need the permissions in scripts/deploy/operator.json'
+	! is_policy_denial || denial=' by a service control policy'
 	: >"$tmp/err"
-	[ -z "$(saved lasting_a)$(saved lasting_b)" ] || say "$1 unknown: listing is denied; these credentials need the permissions in scripts/deploy/operator.json"
+	[ -z "$(saved lasting_a)$(saved lasting_b)" ] || say "$1 unknown: listing is denied$denial"
 }
 
 # own_role reports whether setup.sh made the role, rather than an administrator.

@@ -120,7 +120,7 @@ failed() {
 		if [ -n "$cluster" ] && [ -f "$state/settings" ]; then
 			close_quietly
 			note 'existing resources:'
-			inventory | sed "s/^/$program:   /" || true
+			{ inventory || say 'some cannot be listed'; } | sed "s/^/$program:   /" || true
 			note "to resume:     scripts/setup.sh --state $state"
 			note "to tear down:  scripts/teardown.sh --state $state"
 		fi

@@ -215,6 +215,8 @@ until_gone() {
 				case "$denied " in *" $i "*) continue ;; esac
 				if grep -q "^$i	" "$tmp/living"; then left="$left $i"; fi
 			done
+		elif [ "$(code)" = LoginFailed ]; then
+			failed 'cannot list the instances'
 		fi
 		[ -n "$left" ] || return 0
 		looks=$((looks + 1))
@@ -274,6 +276,7 @@ delete_when_free() {
 		case $resource:$(code) in
 		eni-*:InvalidNetworkInterfaceID.NotFound | eipalloc-*:InvalidAllocationID.NotFound | sg-*:InvalidGroup.NotFound) return 0 ;;
 		*:UnauthorizedOperation) ;;
+		*:LoginFailed) failed "cannot delete $resource" ;;
 		*)
 			looks=$((looks + 1))
 			if [ "$looks" -lt "$patience" ]; then

@@ -22,6 +22,7 @@ ensure_address() {
 	AddressLimitExceeded) why="the account's quota of Elastic IPs in $region is used up ('Service Quotas', EC2)" ;;
 	*) failed "cannot give node $1 a lasting address" ;;
 	esac
+	! is_policy_denial || why='a service control policy of the organization denies it'
 	[ -z "$(saved "lasting_$1")" ] ||
 		failed "node $1 cannot keep its lasting address: $why. To launch it with another address, delete the line lasting_$1 from $state/settings"
 	: >"$tmp/err"

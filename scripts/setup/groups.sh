@@ -45,8 +45,8 @@ ensure_groups() {
 		fi
 		case $role in node) node_group=$id ;; worker) worker_group=$id ;; esac
 	done
+	opened=yes # set_rules may fail after it has opened port 22
 	set_rules yes || failed 'cannot set the security group rules'
-	opened=yes
 }
 
 # create_group ROLE [--dry-run] prints the ID of a new security group.

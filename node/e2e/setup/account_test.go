@@ -27,8 +27,9 @@ type account struct {
 	plan       string // FREE or PAID
 	hosts      hostControl
 
-	lacksDefaultVPC bool
-	missingOffers   map[string]bool // by "TYPE ZONE", such as "c8a.large us-east-1c"
+	deniesOtherRegions bool // by a service control policy
+	lacksDefaultVPC    bool
+	missingOffers      map[string]bool // by "TYPE ZONE", such as "c8a.large us-east-1c"
 
 	mu       sync.Mutex // guards the rest
 	next     int
@@ -298,6 +299,11 @@ func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f := r.PostForm
 	action := f.Get("Action")
 	if by := r.Header.Get("Authorization"); strings.Contains(by, "/ec2/") && !strings.Contains(by, "/"+a.region+"/") { // other regions are empty
+		if a.deniesOtherRegions {
+			refuseAWS(w, awsErrorf("UnauthorizedOperation", "You are not authorized to perform this operation. User: arn:aws:iam::%s:user/operator "+
+				"is not authorized to perform: ec2:%s with an explicit deny in a service control policy", a.id, action), false)
+			return
+		}
 		fmt.Fprint(w, el(action+"Response", el("reservationSet"), el("volumeSet"), el("securityGroupInfo"), el("keySet"), el("vpcSet"), el("networkInterfaceSet"), el("addressesSet")))
 		return
 	}
