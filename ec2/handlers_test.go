@@ -430,7 +430,7 @@ func TestHandlers_followerKnowsTheBlockAndTheLeadersRelease(t *testing.T) {
 func TestHandlers_brokenVersionsCostBoundedLaunches(t *testing.T) {
 	tier.Slow(t)
 	jobstest.SkipIfRace(t)
-	for seed := range uint64(seeds(t, 20)) {
+	for seed := range uint64(seeds(t, tier.Rounds(20, 60, 300))) {
 		a := newApp(t, seed, nil)
 		rng := a.rng
 		a.cfg.Max = 1 + rng.IntN(6)
@@ -465,8 +465,13 @@ func TestHandlers_brokenVersionsCostBoundedLaunches(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		isStarting := func(i ec2test.Instance) bool { return a.now.Sub(i.LaunchedAt) < 8*time.Minute }
 		for _, delay := range []time.Duration{15 * time.Minute, time.Hour, 4 * time.Hour, 8 * time.Hour} {
 			a.pass(20 * time.Minute)
+			// The clock must not jump while workers start: they would all time out at once, and --min-workers would launch more.
+			for slices.ContainsFunc(a.cloud.Alive(), isStarting) {
+				a.pass(time.Minute)
+			}
 			a.now = a.now.Add(delay)
 		}
 		a.pass(5 * time.Minute)
