@@ -53,6 +53,7 @@ type sharedState struct {
 	NextLaunch int    `json:"next,omitempty"`    // seconds until the leader's hourly limit allows a launch
 
 	Spent *subtotal `json:"spent,omitempty"` // today's total; releases before 0.12.0 ignore it
+	Spot  spotState `json:"spot,omitzero"`   // releases up to 0.12.0 ignore it
 
 	Decision *sharedDecision `json:"decision,omitempty"` // only from a leader, and not before 0.9.0
 
@@ -129,6 +130,7 @@ func (s *Scheduler) Share(now time.Time, current ...Worker) []byte {
 	defer s.mu.Unlock()
 	out := sharedState{Pauses: s.paused.toggles, Handlers: s.cfg.Runs.Handlers(), Versions: maps.Clone(s.versions), Readiness: s.readiness()}
 	out.Marks = s.ledger.marks()
+	out.Spot = s.spot
 	s.shareRollouts(now, &out)
 	if spent, _ := s.spentToday(now); spent > 0 {
 		out.Spent = &subtotal{s.bill.day, spent}
@@ -231,6 +233,7 @@ func (s *Scheduler) Receive(now time.Time, b []byte) error {
 	default:
 		s.peer.pause = in.Pause
 	}
+	s.spot.merge(in.Spot)
 	s.peer.readiness = in.Readiness
 	s.peer.stalledBy, s.peer.refusal = in.StalledBy, in.Refusal
 	s.peer.nextLaunchAt = time.Time{}
@@ -276,6 +279,7 @@ type savedState struct {
 	Lanes  float64       `json:"lanes"`
 	Rate   float64       `json:"rate"`
 	Bill   *savedBill    `json:"bill,omitempty"`
+	Spot   spotState     `json:"spot,omitzero"`
 
 	Versions versionRecords `json:"versions,omitempty"`
 }
@@ -287,6 +291,7 @@ func (s *Scheduler) Save() []byte {
 	m := savedState{Pauses: s.paused.toggles, Boot: s.est.boot.Round(time.Second), Lanes: s.est.lanes, Rate: roundToTwoDigits(s.est.rate), Bill: s.bill.save(), Versions: s.versions}
 	m.Marks = s.ledger.marks()
 	m.Asked = s.formatOrders()
+	m.Spot = s.spot
 	b, err := json.Marshal(m)
 	// Encoding cannot fail, because JSON supports every field.
 	if err != nil {
@@ -317,6 +322,7 @@ func (s *Scheduler) Restore(b []byte) error {
 	}
 	s.paused.toggles = max(s.paused.toggles, m.Pauses)
 	s.bill.restore(m.Bill)
+	s.spot.merge(m.Spot)
 	if s.cfg.Runs.Handlers() {
 		s.versions.merge(m.Versions)
 	}

@@ -60,8 +60,10 @@ type Fleet struct {
 	Blocked bool
 	// Unverified means that AWS is verifying the account.
 	Unverified bool
-	Boot       time.Duration
-	DrainTime  time.Duration
+	// SpotRefusal is EC2's error code while workers run on demand because the account cannot have Spot instances.
+	SpotRefusal string
+	Boot        time.Duration
+	DrainTime   time.Duration
 	// Spent is today's cost in dollars of the instances with a known price.
 	Spent float64
 	// Unpriced means that some instance had an unknown price.
@@ -123,6 +125,9 @@ func (s *Scheduler) Fleet(now time.Time, current ...Worker) Fleet {
 	for _, m := range s.machines {
 		if !m.mayBeAlive(now) {
 			continue
+		}
+		if s.cfg.Spot && !m.Spot {
+			f.SpotRefusal = s.spot.Refusal
 		}
 		m = m.withNewestReport(reports)
 		x := FleetMachine{Instance: m.Instance, Phase: m.phase(now), Price: m.price, Versions: m.handlers.versions}

@@ -5385,6 +5385,7 @@ components:
         paused: {type: string, minLength: 1, description: Why launches are paused.}
         pause_asked: {type: boolean, description: An operator has paused launches; absent otherwise.}
         launch_blocked: {type: boolean, description: 'Launches are paused because a node lacks what they need, such as the image; absent otherwise.'}
+        spot_refusal: {type: string, minLength: 1, description: 'EC2''s error code, while workers run on demand because Spot is denied; absent otherwise.'}
         drain_seconds: {type: number, minimum: 0, description: The target time for the backlog.}
         boot_seconds: {type: number, minimum: 0, description: 'From launch to the first job, as measured.'}
         price_per_hour: {type: [number, 'null'], description: 'Dollars for all instances, list price without volumes; null if one is unknown.'}

@@ -433,14 +433,19 @@ func (c *Cloud) Permissions(ctx context.Context, r ec2.Request) []Permission {
 	}
 	have, err := c.Instances(ctx)
 	add("ec2:DescribeInstances", err, fmt.Sprintf("%d instances of this cluster are listed", len(have)))
-	in := c.launchInput(r)
-	in.DryRun, in.ClientToken = aws.Bool(true), nil
-	_, err = c.client.RunInstances(ctx, in)
+	err = c.dryRunLaunch(ctx, r)
 	launch := "ec2:RunInstances"
 	if c.cfg.Profile != "" {
 		launch += " and iam:PassRole for the role of profile " + c.cfg.Profile // one dry run tests both
 	}
 	add(launch, err, fmt.Sprintf("%s in %s with %s, and its tags", r.Type, r.Subnet, c.cfg.Image))
+	if p := &out[len(out)-1]; r.Spot && p.Denied {
+		onDemand := r
+		onDemand.Spot = false
+		if c.dryRunLaunch(ctx, onDemand) == nil {
+			p.Kind = ec2.NoSpot
+		}
+	}
 	for _, i := range have {
 		if i.State.Dead() {
 			continue
@@ -456,6 +461,19 @@ func (c *Cloud) Permissions(ctx context.Context, r ec2.Request) []Permission {
 		add("ec2:DescribeSpotPriceHistory", err, "of "+r.Type)
 	}
 	return out
+}
+
+// dryRunLaunch returns the error with which EC2 would refuse r.
+func (c *Cloud) dryRunLaunch(ctx context.Context, r ec2.Request) error {
+	in := c.launchInput(r)
+	in.DryRun, in.ClientToken = aws.Bool(true), nil
+	_, err := c.client.RunInstances(ctx, in)
+
+	var apiErr apiError
+	if errors.As(err, &apiErr) && apiErr.ErrorCode() == "DryRunOperation" {
+		return nil
+	}
+	return err
 }
 
 // deniedCodes are the error codes of a missing permission or an unknown caller.

@@ -384,7 +384,7 @@ func fleetStatus(f ec2.Fleet) api.FleetStatus {
 	st := api.FleetStatus{
 		Kind: f.Kind, Leader: f.Leader, Min: f.Min, Max: f.Max, Want: f.Want, Have: f.Have, Paused: f.Paused, PauseAsked: f.ByOperator, PausePublic: f.ByFreePlan || f.Unverified,
 		DrainSeconds: f.DrainTime.Seconds(), BootSeconds: f.Boot.Seconds(), SpentToday: f.Spent, SpentUnknown: f.Unpriced, Launched: f.Launched, Refused: f.Refused, SeenAt: api.Instant(f.SeenAt),
-		LaunchBlocked: f.Blocked, Instances: []api.Instance{},
+		LaunchBlocked: f.Blocked, SpotRefusal: f.SpotRefusal, Instances: []api.Instance{},
 	}
 	if len(f.Kinds)+len(f.Failures) > 0 {
 		st.Programs = &api.FleetPrograms{Kinds: []api.FleetKind{}, MachineSeconds: f.MachineSeconds, Dollars: priceOrNil(f.Cost), Failures: versionFailures(f.Failures)}

@@ -157,3 +157,10 @@ func TestFleet_counts(t *testing.T) {
 		t.Errorf("an iteration costs $%g where nothing is known", got)
 	}
 }
+
+func TestFleetStatus_clientsSeeTheSpotRefusal(t *testing.T) {
+	const want = "UnauthorizedOperation"
+	if got := fleetStatus(ec2.Fleet{SpotRefusal: want}).Totals().SpotRefusal; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

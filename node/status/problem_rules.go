@@ -34,6 +34,9 @@ var Rules = map[string]Rule{
 	"space":            {Severity: Warning, Topic: "history", InStatus: true, OnDashboard: true},
 	"stranded":         {Severity: Warning, Topic: "fleet", InStatus: true, OnDashboard: true, OfQueue: true},
 
+	// The jobs run, but at a higher price.
+	"spot_denied": {Severity: Notice, Topic: "fleet", InStatus: true, OnDashboard: true, OfQueue: true},
+
 	// A quarantine contains the harm, but a machine needs repair. Doubted values are recomputed without an operator.
 	"quarantine":     {Severity: Warning, Topic: "values", FailsDoctor: true, InStatus: true, OnDashboard: true, OfQueue: true},
 	"values_doubted": {Severity: Notice, InStatus: true, OnDashboard: true},

@@ -28,6 +28,7 @@ const (
 
 	RenewAPIAdvice = "replace the files of --api-cert and --api-key"
 	RenewCAAdvice  = "create new keys with 'workmanager init' and restart both nodes with them"
+	SpotAdvice     = "check the account's policies, Spot quota and service-linked role for Spot, or remove --spot at both nodes"
 )
 
 // Problem is a condition that needs an operator's attention. Its texts are clauses; see Sentence.
@@ -292,6 +293,10 @@ func (l *problemList) checkFleet(s *api.Status) {
 			advice = "run doctor with an operator's token to see the reason"
 		}
 		l.add("fleet_paused", advice, "launches are paused: %s", f.Paused)
+	}
+
+	if code := s.Fleet.SpotRefusal; code != "" {
+		l.add("spot_denied", SpotAdvice, "workers run on demand, because EC2 denies Spot instances (%s)", code)
 	}
 
 	for _, x := range s.Stranded {

@@ -598,6 +598,7 @@ type FleetStatus struct {
 	Paused         string          `json:"paused,omitempty"`              // why nothing is launched
 	PauseAsked     bool            `json:"pause_asked,omitempty"`         // an operator has paused launches
 	LaunchBlocked  bool            `json:"launch_blocked,omitempty"`      // paused because a node lacks what a launch needs
+	SpotRefusal    string          `json:"spot_refusal,omitempty"`        // EC2's error code, while workers run on demand because Spot is denied
 	DrainSeconds   float64         `json:"drain_seconds"`                 // target time for finishing the backlog
 	BootSeconds    float64         `json:"boot_seconds"`                  // measured time from launch to the first job
 	PricePerHour   *float64        `json:"price_per_hour"`                // list price of all instances in dollars, without volumes; null if unknown

@@ -9,6 +9,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/awscloud"
 	"workmanager/jobs"
+	"workmanager/node/status"
 )
 
 // DefaultMaxWorkers returns the size of an EC2 fleet without --max-workers.
@@ -59,6 +60,8 @@ func (d *doctor) checkPermissions(ctx context.Context, cloud *awscloud.Cloud, r 
 			d.add("AWS", Fail, ec2.FreePlanAdvice, "the account is on the Free plan, which excludes %s", r.Type)
 		case permission.Kind == ec2.Unverified:
 			d.add("AWS", Fail, "wait for AWS's email, or ask AWS Support after 4 hours", "%s", ec2.UnverifiedReason)
+		case permission.Kind == ec2.NoSpot:
+			d.add("AWS", Warn, status.SpotAdvice, "Spot instances are denied, so workers are launched on demand: %v", permission.Err)
 		case errors.Is(permission.Err, awscloud.ErrAttributeDenied):
 			d.add("AWS", Warn, "allow "+permission.Action+" in the nodes' IAM role",
 				"workers are admitted without checking that they terminate on shutdown: %v", permission.Err)

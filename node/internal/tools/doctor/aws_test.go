@@ -133,3 +133,19 @@ func TestAWS_deniedAttributeOnlyWarns(t *testing.T) {
 		t.Errorf("want a warning and no failure, got:\n%s", got)
 	}
 }
+
+func TestCheckAWS_onlyWarnsIfOnlySpotIsDenied(t *testing.T) {
+	for want, allowsOnDemand := range map[string]bool{"warn AWS: Spot instances are denied": true, "fail AWS: may not ec2:RunInstances": false} {
+		serveAccount(t, ec2test.New(ec2test.Options{Fault: func(c ec2test.Call) *ec2test.Fault {
+			if c.Action == "RunInstances" && (c.Spot || !allowsOnDemand) {
+				return ec2test.Unauthorized()
+			}
+			return nil
+		}}))
+
+		got := awsFindings(t, Fleet{Types: []string{"c8a.large"}, MaxWorkers: 1, Spot: true})
+		if !strings.Contains(got, want) {
+			t.Errorf("got:\n%swant %q", got, want)
+		}
+	}
+}
