@@ -1077,6 +1077,15 @@ function rejectGuards(options) {
   }
 }
 
+/**
+ * Throws if an argument beside a job has a field of a filter, which the caller may take for a condition.
+ * @param {any} options
+ */
+function rejectFilter(options) {
+  const name = Object.keys(options ?? {}).find((key) => Object.hasOwn(FILTERS, key));
+  if (name !== undefined) throw new TypeError(`${name} cannot be combined with a job; give a job or a filter`);
+}
+
 /** @param {object} options The options that a function did not recognise. */
 function rejectUnknown(options) {
   const [name] = Object.keys(options);
@@ -3471,6 +3480,7 @@ export class Client {
   async reschedule(...args) {
     const [target, options, extra] = args;
     rejectGuards(extra);
+    rejectFilter(extra);
     if (Array.isArray(target)) return this.#changeListed("reschedule", target, options);
     if (!isFilter(target)) {
       if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
@@ -3493,6 +3503,7 @@ export class Client {
     if (!isFilter(target)) {
       rejectGuards(target);
       rejectGuards(options);
+      rejectFilter(options);
       return this.#access().changeOne(action, target, start);
     }
     if (options !== undefined) throw new TypeError(`${action} takes a filter and its options in one object, such as { state: "retrying", dryRun: true }`);

@@ -15,6 +15,9 @@ import { isBatch, node, startProxy, startWorker, times } from "./client_helpers.
 
 const direct = new Client({ warn() {} });
 
+/** Returns the client's name for a filter of the API. */
+const filterName = (param) => (param === "q" ? "search" : param.replace(/_(.)/g, (_, letter) => letter.toUpperCase()));
+
 // It counts requests, so it runs alone: the other tests could stall the event loop until a request is repeated.
 test("lone calls and large inputs go alone, and concurrent calls of equal ack share a request", async (t) => {
   const { queue, requests } = await startProxy(t);
@@ -482,12 +485,30 @@ describe("the JavaScript client", { concurrency: 4, timeout: 480_000 }, () => {
     }
   });
 
+  test("a filter's field beside given jobs is refused", async () => {
+    const { components } = await (await fetch(`${node}/openapi.json`)).json();
+    const names = Object.keys(components.schemas.JobFilter.properties).map(filterName);
+
+    for (const queue of [direct, new FakeClient()]) {
+      const job = await queue.submit("conditional", "", { delay: "1h" });
+      for (const name of names) {
+        const refusal = { name: "TypeError", message: new RegExp(name) };
+        for (const filter of [{ [name]: "retrying" }, { [name]: undefined }]) {
+          for (const target of [job, job.id, [job]]) {
+            for (const method of ["cancel", "retry", "reschedule"]) await assert.rejects(queue[method](target, filter), refusal, `${method} ${name}`);
+            await assert.rejects(queue.reschedule(target, { delay: 0 }, filter), refusal, name);
+          }
+        }
+      }
+      assert.equal((await queue.cancel({ kind: job.kind, state: "scheduled" })).changed, 1);
+    }
+  });
+
   test("every filter of the API is sent", async (t) => {
     const { components } = await (await fetch(`${node}/openapi.json`)).json();
     const { queue, requests } = await startProxy(t, { intercept: (_, response) => response.writeHead(422).end() });
     for (const param of Object.keys(components.schemas.JobFilter.properties)) {
-      const name = param === "q" ? "search" : param.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
-      await assert.rejects(queue.jobs({ [name]: "a" }).next(), { status: 422 });
+      await assert.rejects(queue.jobs({ [filterName(param)]: "a" }).next(), { status: 422 });
       assert.equal(requests.at(-1).url, `/v1/jobs?${param}=a&order=oldest`);
     }
   });

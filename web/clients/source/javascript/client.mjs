@@ -13,6 +13,7 @@ import {
   HeaderSource,
   isFilter,
   listedIDs,
+  rejectFilter,
   rejectGuards,
   rejectUnknown,
   rescheduleQuery,
@@ -265,6 +266,7 @@ export class Client {
   async reschedule(...args) {
     const [target, options, extra] = args;
     rejectGuards(extra);
+    rejectFilter(extra);
     if (Array.isArray(target)) return this.#changeListed("reschedule", target, options);
     if (!isFilter(target)) {
       if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
@@ -287,6 +289,7 @@ export class Client {
     if (!isFilter(target)) {
       rejectGuards(target);
       rejectGuards(options);
+      rejectFilter(options);
       return this.#access().changeOne(action, target, start);
     }
     if (options !== undefined) throw new TypeError(`${action} takes a filter and its options in one object, such as { state: "retrying", dryRun: true }`);

@@ -419,6 +419,15 @@ export function rejectGuards(options) {
   }
 }
 
+/**
+ * Throws if an argument beside a job has a field of a filter, which the caller may take for a condition.
+ * @param {any} options
+ */
+export function rejectFilter(options) {
+  const name = Object.keys(options ?? {}).find((key) => Object.hasOwn(FILTERS, key));
+  if (name !== undefined) throw new TypeError(`${name} cannot be combined with a job; give a job or a filter`);
+}
+
 /** @param {object} options The options that a function did not recognise. */
 export function rejectUnknown(options) {
   const [name] = Object.keys(options);
