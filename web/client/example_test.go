@@ -5,40 +5,14 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node"
 	"workmanager/web/client"
 )
-
-// startNode starts a node for an example and returns its URL.
-func startNode(workers int) (url string, stop func()) {
-	dir, err := os.MkdirTemp("", "example")
-	if err != nil {
-		panic(err)
-	}
-	cfg := node.Default()
-	cfg.DataDir, cfg.Listen, cfg.Workers = dir, "127.0.0.1:0", workers
-	n, err := node.New(cfg, node.Parts{Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		panic(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
-	return "http://" + n.Addr(), func() {
-		cancel()
-		if err := <-done; err != nil {
-			panic(err)
-		}
-		os.RemoveAll(dir) //nolint:errcheck // best effort
-	}
-}
 
 // Submit a job, wait for it and read its value.
 func Example() {

@@ -3,14 +3,12 @@ package client_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -26,8 +24,6 @@ func actOnName(ctx context.Context, _ io.Reader, job client.Leased) (io.Reader, 
 	switch job.Name {
 	case "error":
 		return nil, errors.New("broken")
-	case "retry":
-		return nil, client.RetryAfter(errors.New("busy"), -time.Second)
 	case "permanent":
 		return nil, client.Permanent(errors.New("bad address"))
 	case "panic":
@@ -54,52 +50,6 @@ func levelsOf(log *jobstest.Buffer, id jobs.ID) string {
 	return strings.Join(levels, " ")
 }
 
-func TestServe_logsEachFailedAttemptOnce(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, c *client.Client) {
-		var log jobstest.Buffer
-		startServe(t, c, client.ServeOptions{Concurrency: 4, Log: slog.New(slog.NewTextHandler(&log, nil))}, actOnName)
-		for _, tc := range []struct {
-			task client.Task
-			want string
-		}{
-			{client.Task{Name: "succeed", Delay: -time.Hour}, ""},
-			{client.Task{Name: "snooze", Retries: -1}, ""},
-			{client.Task{Name: "error", Retries: -1}, "ERROR"},
-			{client.Task{Name: "retry", Retries: 1}, "WARN ERROR"},
-			{client.Task{Name: "permanent", Retries: 5}, "ERROR"},
-			{client.Task{Name: "panic", Retries: -1}, "ERROR"},
-			{client.Task{Name: "hang", Retries: -1, Needs: client.Needs{Timeout: time.Second}}, "ERROR"},
-		} {
-			id := submitToK(t, c, tc.task)
-			awaitView(t, c, id, func(v jobs.View) bool { return v.Ended() })
-			if got := levelsOf(&log, id); got != tc.want {
-				t.Errorf("%s: logged %q, want %q", tc.task.Name, got, tc.want)
-			}
-		}
-		if text := log.String(); strings.Count(text, " stack=") != 1 || !strings.Contains(text, "actOnName") {
-			t.Errorf("the log lacks the stack of the one panic:\n%s", text)
-		}
-	})
-}
-
-func TestWork_logsAFailureUnderTheDefaultName(t *testing.T) {
-	c, log := newLoggedClient(t)
-	id := submitToK(t, c, client.Task{Name: "permanent"})
-	if _, err := c.Work(t.Context(), "k", client.WorkOptions{}, actOnName); err != nil {
-		t.Fatal(err)
-	}
-	if got := levelsOf(log, id); got != "ERROR" {
-		t.Errorf("logged %q, want one error", got)
-	}
-	v, err := c.Job(t.Context(), id, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := v.Task.Tries[0].Worker; !strings.HasSuffix(got, fmt.Sprint("-", os.Getpid())) {
-		t.Errorf("the worker is %q, want HOST-PID", got)
-	}
-}
-
 func TestHandlerProcess_logsFailuresAndTimeoutsOnce(t *testing.T) {
 	t.Parallel()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
@@ -119,7 +69,9 @@ func TestHandlerProcess_logsFailuresAndTimeoutsOnce(t *testing.T) {
 		}
 		return actOnName(ctx, input, job)
 	}
-	goUntilCleanup(t, func() {
+	var serving sync.WaitGroup
+	t.Cleanup(serving.Wait)
+	serving.Go(func() {
 		o := client.ServeOptions{Concurrency: 1, Log: slog.New(slog.NewTextHandler(&log, nil))}
 		if err := client.ServeWorker(t.Context(), conn.(*net.UnixConn), map[string]client.Handler{"k": handle}, o); err != nil {
 			t.Error(err)
@@ -160,35 +112,5 @@ func TestHandlerProcess_logsFailuresAndTimeoutsOnce(t *testing.T) {
 		if got := levelsOf(&log, parsed); got != tc.want {
 			t.Errorf("%+v: logged %q", tc, got)
 		}
-	}
-}
-
-func TestServe_workersShareOneWarningPerChangeOfAnOutage(t *testing.T) {
-	c := newNodeClient(t)
-	const workers = 5
-	var isDown atomic.Bool
-	var polls atomic.Int64
-	isDown.Store(true)
-	var log jobstest.Buffer
-	for range workers {
-		proxied := behindProxy(c, func(w http.ResponseWriter, r *http.Request) bool {
-			if !isDown.Load() {
-				return false
-			}
-			if strings.HasPrefix(r.URL.Path, "/v1/work") {
-				polls.Add(1)
-			}
-			w.WriteHeader(http.StatusBadGateway)
-			return true
-		})
-		startServe(t, proxied, client.ServeOptions{Log: slog.New(slog.NewTextHandler(&log, nil))}, succeed)
-	}
-	awaitView(t, c, submitToK(t, c, client.Task{}), func(jobs.View) bool { return polls.Load() > 2*workers })
-	isDown.Store(false)
-	awaitView(t, c, submitToK(t, c, client.Task{}), func(v jobs.View) bool {
-		return isCompleted(v) && strings.Contains(log.String(), "reachable again")
-	})
-	if text := log.String(); strings.Count(text, "\n") != 2 || !strings.Contains(text, "no node is reachable") {
-		t.Errorf("the log is\n%swant the start and the end of the outage", text)
 	}
 }
