@@ -7,10 +7,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
+	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
+	"workmanager/web/client"
 )
 
 // codeBlock returns the first block of a page in the given language.
@@ -31,7 +35,7 @@ func TestDocs_goClientExampleRuns(t *testing.T) {
 	for name, text := range map[string]string{
 		"main.go":      codeBlock(page, "go"),
 		"main_test.go": codeBlock(testSection, "go"),
-		"go.mod":       strings.Replace(codeBlock(page, "go.mod"), "HOST/OWNER/workmanager VERSION", harness.RepoPath("."), 1),
+		"go.mod":       strings.Replace(codeBlock(page, "go.mod"), "HOST/OWNER/workmanager COMMIT", harness.RepoPath("."), 1),
 		"go.sum":       harness.ReadText(t, "../../go.sum"),
 	} {
 		harness.WriteText(t, filepath.Join(dir, name), text)
@@ -46,15 +50,35 @@ func TestDocs_goClientExampleRuns(t *testing.T) {
 
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	nodes, example := "WORKMANAGER_NODE="+n.URL(""), filepath.Join(dir, "example")
-	harness.Launch(t, "worker", "env", nodes, example)
+	worker := harness.Launch(t, "worker", "env", nodes, example)
 	p := harness.Launch(t, "submitter", "env", nodes, example, "Ann")
-	if exit := p.Wait(harness.DownTimeout); exit != 0 || p.Out.String() != `"Hello, Ann"` {
+	if exit := p.Wait(harness.DownTimeout); exit != 0 || p.Out.String() != "Hello, Ann\n" {
 		t.Errorf("exit code %d, output %q: %s", exit, p.Out.String(), p.Log.String())
 	}
 
+	checkStopsCleanly := func(name string, p *harness.Process) {
+		p.Signal(syscall.SIGTERM)
+		exit := p.Wait(harness.DownTimeout)
+		if text := p.Out.String() + p.Log.String(); exit != 0 || text != "" {
+			t.Errorf("%s after SIGTERM: got exit code %d and %q, want 0 and no output", name, exit, text)
+		}
+	}
+	checkStopsCleanly("worker", worker)
+
+	waiting := harness.Launch(t, "waiting submitter", "env", nodes, example, "Bob")
+	c := &client.Client{URLs: []string{n.URL("")}}
+	defer c.Close()
+	jobstest.Await(t, func() int {
+		page, err := c.Jobs(t.Context(), jobs.ListQuery{})
+		jobstest.Check(t, err)
+		return len(page.Jobs)
+	}, func(stored int) bool { return stored == 2 })
+	checkStopsCleanly("submitter", waiting)
+
 	for right, wrong := range map[string]string{
-		"Task(GreetArgs{Name:": "Task(struct{ To string }{To:",
-		"args GreetArgs,":      "args struct{ Name, To string },",
+		"c, GreetArgs{Name:":    "c, struct{ To string }{To:",
+		"fmt.Println(greeting)": "var _ int = greeting; fmt.Println()",
+		"args GreetArgs,":       "args struct{ Name, To string },",
 	} {
 		harness.WriteText(t, filepath.Join(dir, "main.go"), strings.Replace(codeBlock(page, "go"), right, wrong, 1))
 		cmd := exec.CommandContext(t.Context(), "go", "build", "-o", os.DevNull, ".")

@@ -8,7 +8,8 @@
 //
 // [Client.Submit] returns once the job is stored. [Client.Job] waits for it,
 // [Client.Output] downloads its output, and [Client.Run] does all three.
-// [Task] has a job's options. [Client.Batch] submits many jobs.
+// [Kind.Run] also decodes the output. [Task] has a job's options.
+// [Client.Batch] submits many jobs.
 //
 // # Running a worker
 //
@@ -91,3 +92,5 @@ package client
 //	ended.go      the ended jobs of a run
 //	heartbeat.go  the progress of a run
 //	timeline.go   the attempts of a run by host and slot
+//
+// Tests that import the node are in the directory integration.

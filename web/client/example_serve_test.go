@@ -63,7 +63,7 @@ func ExampleJSONHandler() {
 	// Output: 5
 }
 
-// The compiler checks that the job and its handler have the same type of argument.
+// The compiler checks that the submitter and the handler agree on the types of the argument and the result.
 func ExampleKind() {
 	c, stop := newExampleClient()
 	defer stop()
@@ -79,15 +79,15 @@ func ExampleKind() {
 	stopped := make(chan error)
 	go func() { stopped <- c.ServeKinds(ctx, handlers, client.ServeOptions{}) }()
 
-	task := Add.Task(AddArgs{A: 2, B: 3})
-	task.Priority = 9
-	if _, err := c.Run(ctx, task, os.Stdout); err != nil {
+	sum, job, err := Add.Run(ctx, c, AddArgs{A: 2, B: 3}, func(t *client.Task) { t.Priority = 9 })
+	if err != nil {
 		log.Fatal(err)
 	}
+	fmt.Println(sum, job.State())
 
 	shutDown()
 	<-stopped
-	// Output: 5
+	// Output: 5 completed
 }
 
 // Several kinds share the slots of one worker. The higher priority goes first, whatever its kind.

@@ -50,14 +50,24 @@ func (c *Client) Submit(ctx context.Context, t Task) (jobs.View, error) {
 
 // Run submits a program job, waits for the job to end and writes the output to out. If the job fails
 // or is cancelled, the error has the code jobs.CodeFailed and the view has the reason.
+//
+// If ctx ends or the nodes become unreachable during the wait, the job continues, and Run returns its last known
+// view with the error. The view's ID is zero only if Submit failed.
 func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, error) {
 	v, err := c.Submit(ctx, t)
-	for err == nil && !v.Ended() {
-		v, err = c.Job(ctx, v.ID, jobs.MaxWait)
-	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return v, err
+	}
+
+	for !v.Ended() {
+		next, err := c.Job(ctx, v.ID, jobs.MaxWait)
+		if err != nil {
+			return v, err
+		}
+		v = next
+	}
+
+	switch {
 	case v.Rank == jobs.Cancelled:
 		return v, jobs.Errorf(jobs.CodeFailed, "job %s was cancelled", v.ID)
 	case v.Rank != jobs.Completed:
