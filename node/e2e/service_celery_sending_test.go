@@ -20,6 +20,17 @@ func TestCelery_sendsTasksAsJobs(t *testing.T) {
 	site.unittest("test_sending")
 }
 
+// Guarantee: hung-nodes.
+func TestCelery_sendOfOneSecondPassesASilentNode(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	site := newCelerySite(t)
+	_, _, clients := harness.StartClosedNode(t, "web")
+	c := clients["web"]
+	site.env = append(site.env, "WORKMANAGER_NODE="+c.URLs[0], "WORKMANAGER_TOKEN="+c.Token, "WORKMANAGER_CA="+c.CAFile)
+	site.unittest("test_silent")
+}
+
 func TestCelery_sendsGroupsInBatches(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -1067,14 +1067,14 @@ class ProxyTest(NodeTest):
 
 class RequestTest(NodeTest):
     def test_head_and_body_are_sent_in_one_write(self):
-        sendall = socket.socket.sendall
+        send = socket.socket.send
         writes = []
 
         def record(connection, data):
-            writes.append(data)
-            sendall(connection, data)
+            writes.append(bytes(data))
+            return send(connection, data)
 
-        with mock.patch.object(socket.socket, "sendall", record):
+        with mock.patch.object(socket.socket, "send", record):
             self.submit("input")
         self.assertRegex(writes[0], rb"(?s)^POST .*\r\n\r\ninput$")
 

@@ -202,7 +202,7 @@ class _Submitter:
                 call.request.tried[node] = failure
 
     def _send_alone(self, node: _Node, call: _SubmitCall) -> _Failure | None:
-        result = node.request(call.request, self._client._authorization(), _RESPONSE_TIMEOUT)
+        result = self._client._try_node(node, call.request, _RESPONSE_TIMEOUT)
         if isinstance(result, _Failure):
             call.request.tried[node] = result
             return result
@@ -212,7 +212,7 @@ class _Submitter:
     def _send_batch(self, node: _Node, batch: list[_SubmitCall]) -> _Failure | None:
         request = _submit_request(batch)
         try:
-            result = node.request(request, self._client._authorization(), _RESPONSE_TIMEOUT)
+            result = self._client._try_node(node, request, _RESPONSE_TIMEOUT)
         except Error as error:
             if error.status == 413:
                 with self._lock:
@@ -230,6 +230,7 @@ def _submit_request(batch: Sequence[_SubmitCall]) -> _Request:
     """Return the request for calls that have lines and equal ack."""
     request = _batch_request("/v1/jobs/batch", {"jobs": "true", "ack": batch[0].request.query.get("ack")}, batch)
     request.headers = {**request.headers, "Prefer": "return=minimal"}
+    request.has_keys = all("key" in call.members for call in batch)
     return request
 
 

@@ -34,6 +34,7 @@ from .encoding import (
 from .errors import Error, JobFailed, Unavailable, _reject_empty_time, log
 from .execution import Handler, _call_in_thread, _handlers, _LoopRunner, _NewRunner, _ThreadRunner, _WorkerConfig
 from .handler_process import _HandlerProcess
+from .hangs import _PROBE_GRACE, _PROBE_TIMEOUT, _Stall
 from .models import Action, Duration, Filter, Job, Schedule, Submission, _HeadersFunction, _is_due
 from .options import (
     _action_filter,
@@ -604,7 +605,7 @@ class Client:
             failures: list[_Failure] = []
             first = self._nodes.index(self._preferred)
             for node in self._nodes[first:] + self._nodes[:first]:
-                result = request.tried.pop(node, None) or node.request(request, self._authorization(), timeout)
+                result = request.tried.pop(node, None) or self._try_node(node, request, timeout)
                 if isinstance(result, _Failure):
                     failures.append(result)
                     continue
@@ -621,6 +622,28 @@ class Client:
             time.sleep(delay)
             backoff = min(backoff * 2, 5)
             timeout = min(timeout * 2, 60)  # the nodes may be slow rather than frozen
+
+    def _try_node(self, node: _Node, request: _Request, timeout: float) -> Any:
+        probe = partial(self._probe_nodes, node) if len(self._nodes) > 1 else None
+        return node.request(request, self._authorization(), timeout, probe)
+
+    def _probe_nodes(self, node: _Node, stall: _Stall) -> None:
+        """Switch to another node if that responds, while the node of a stalled request does not."""
+        for other in self._nodes:
+            started = time.monotonic()
+            if other is not node and other.is_healthy(_PROBE_TIMEOUT):
+                break
+        else:
+            return
+
+        grace = _PROBE_GRACE + 2 * (time.monotonic() - started)
+        if not node.is_silent(grace) or stall.is_over:
+            return
+
+        if self._preferred is node:
+            self._reachability().record_switch(other.url, Unavailable(f"{node.url}: no response"))
+            self._preferred = other
+        stall.is_hung = True
 
     def _reachability(self) -> _Reachability:
         key = os.getpid(), self._urls

@@ -5,12 +5,12 @@ from __future__ import annotations
 import base64
 import contextlib
 import http.client
-import io
 import ipaddress
 import json
 import math
 import os
 import re
+import socket
 import ssl
 import threading
 import time
@@ -21,6 +21,7 @@ from urllib.parse import urlencode, urlsplit
 
 from .encoding import _duration, _given
 from .errors import Error, Unavailable, log
+from .hangs import _Probe, _Watch
 
 # Times are in seconds.
 _RESPONSE_TIMEOUT = 5.0  # a node that is silent for this long, beyond a long poll, counts as frozen
@@ -52,6 +53,12 @@ class _Request:
     """Failures that count as the first try at their nodes."""
     has_stored_headers: bool = False
     """Set by the response to a submit."""
+    has_keys: bool = False
+    """Whether each job of a batch has an idempotency key."""
+
+    def may_abandon(self) -> bool:
+        """Report whether it costs nothing if a node that seemed hung serves the request after all."""
+        return self.method == "GET" or self.has_keys or "Idempotency-Key" in self.headers
 
     def target(self) -> str:
         parameters = _given(self.query)
@@ -190,12 +197,30 @@ class _Node:
             while True:
                 self._idle.pop().close()
 
-    def request(self, request: _Request, authorization: dict[str, str], timeout: float) -> Any:
+    def is_healthy(self, timeout: float) -> bool:
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            return self._get_health(timeout) < 500
+        return False
+
+    def is_silent(self, timeout: float) -> bool:
+        """Report whether a probe times out. A node that refuses it may be stopping, and still finishes its requests."""
+        try:
+            self._get_health(timeout)
+        except (OSError, http.client.HTTPException) as error:
+            return isinstance(error, socket.timeout)
+        return False
+
+    def _get_health(self, timeout: float) -> int:
+        watch = _Watch(None, timeout)
+        response, _ = self._exchange("GET", "/healthz", b"", {}, watch, watch)
+        return response.status
+
+    def request(self, request: _Request, authorization: dict[str, str], timeout: float, probe: _Probe | None) -> Any:
         """Return the body of a successful response, or a _Failure. Raise Error if the request is at fault."""
         headers = {**request.headers, **authorization, "Content-Length": str(len(request.body))}
-        timeout += request.wait
+        watches = _Watch(probe, _RESPONSE_TIMEOUT), _Watch(probe, timeout, request.wait, request.may_abandon())
         try:
-            response, content = self._exchange(request.method, request.target(), request.body, headers, timeout)
+            response, content = self._exchange(request.method, request.target(), request.body, headers, *watches)
         except ssl.SSLCertVerificationError as error:
             return _Failure(Error(f"{self.url}: {error.verify_message}; check the address and WORKMANAGER_CA"))
         except (OSError, http.client.HTTPException) as error:
@@ -227,22 +252,24 @@ class _Node:
         raise Error(detail, response.status, code)
 
     def _exchange(
-        self, method: str, path: str, body: bytes, headers: dict[str, str], timeout: float
+        self, method: str, path: str, body: bytes, headers: dict[str, str], connect_watch: _Watch, watch: _Watch
     ) -> tuple[http.client.HTTPResponse, bytes]:
         while True:
             connection = self._connection()
             is_reused = connection.sock is not None
             try:
                 if not is_reused:
-                    _connect(connection)
-                if connection.sock.gettimeout() != timeout:  # setting it is a system call
-                    connection.sock.settimeout(timeout)
+                    _connect(connection, self._tls, connect_watch)
+                if connection.sock.gettimeout() != watch.socket_timeout:  # setting it is a system call
+                    connection.sock.settimeout(watch.socket_timeout)
                 if len(body) >= _LARGE_BODY:
                     with contextlib.closing(connection):
-                        return _upload(connection, method, self._prefix + path, body, headers)
+                        return _upload(connection, method, self._prefix + path, body, headers, watch)
                 with contextlib.suppress(ConnectionError, ssl.SSLEOFError):  # the response may have the reason
-                    _send_request(connection, method, self._prefix + path, body, headers)
+                    watch.send(connection.sock, _format_request(connection, method, self._prefix + path, body, headers))
+                connection.response_class = watch.new_response  # type: ignore[assignment]
                 response = connection.getresponse()
+                del connection.response_class  # a cycle would keep a dropped client's connections open
                 content = response.read()
             except BaseException as error:
                 connection.close()
@@ -259,13 +286,18 @@ class _Node:
         with contextlib.suppress(IndexError):
             return self._idle.pop()
         if self._tls:
-            return http.client.HTTPSConnection(self._host, self._port, timeout=_RESPONSE_TIMEOUT, context=self._tls)
-        return http.client.HTTPConnection(self._host, self._port, timeout=_RESPONSE_TIMEOUT)
+            return http.client.HTTPSConnection(self._host, self._port, context=self._tls)
+        return http.client.HTTPConnection(self._host, self._port)
 
 
-def _connect(connection: http.client.HTTPConnection) -> None:
+def _connect(connection: http.client.HTTPConnection, tls: ssl.SSLContext | None, watch: _Watch) -> None:
+    watch.dial(connection)
+    if not tls:
+        return
+
+    connection.sock = tls.wrap_socket(connection.sock, server_hostname=connection.host, do_handshake_on_connect=False)
     try:
-        connection.connect()
+        watch.run(connection.sock, connection.sock.do_handshake)
     except ssl.SSLError as error:
         # Which of the two depends on the version of OpenSSL.
         if getattr(error, "reason", "") in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
@@ -274,28 +306,28 @@ def _connect(connection: http.client.HTTPConnection) -> None:
         raise
 
 
-def _send_request(
+def _format_request(
     connection: http.client.HTTPConnection, method: str, path: str, body: bytes, headers: dict[str, str]
-) -> None:
-    """Send a request in one write. http.client writes the body separately, which wakes the node twice."""
+) -> bytes:
+    """Return a request for one write. http.client writes the body separately, which wakes the node twice."""
     parts: list[bytes] = []
     connection.send = parts.append  # type: ignore[assignment, method-assign]
     try:
         connection.request(method, path, body, headers)
     finally:
         del connection.send
-    connection.send(b"".join(parts))
+    return b"".join(parts)
 
 
 def _upload(
-    connection: http.client.HTTPConnection, method: str, path: str, body: bytes, headers: dict[str, str]
+    connection: http.client.HTTPConnection, method: str, path: str, body: bytes, headers: dict[str, str], watch: _Watch
 ) -> tuple[http.client.HTTPResponse, bytes]:
     """Send a large body only once the node accepts it. Otherwise a broken pipe would hide the node's reason."""
-    connection.request(method, path, None, {**headers, "Expect": "100-continue"})
-    with http.client.HTTPResponse(connection.sock, method=method) as response:
+    watch.send(connection.sock, _format_request(connection, method, path, b"", {**headers, "Expect": "100-continue"}))
+    with watch.new_response(connection.sock, method=method) as response:
         if response.fp.peek().startswith(b"HTTP/1.1 100"):
             with contextlib.suppress(ConnectionError, ssl.SSLError):  # the response may have the reason
-                connection.send(io.BytesIO(body))  # as a stream, so that the timeout applies to each block
+                watch.send(connection.sock, body)
         response.begin()
         return response, response.read()
 
