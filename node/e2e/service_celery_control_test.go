@@ -23,15 +23,16 @@ func TestCelery_revokesAcrossTokens(t *testing.T) {
 	t.Parallel()
 	p := idleClosedPair(t)
 	service := harness.Command(t, "token", "create", "--keys", p.keys, "--role", "client", "--name", "service",
-		"--serves", "celery.celery", "--serves", "celery-revoked", "--serves", "celery-control")
+		"--serves", "celery.celery", "--serves", "celery.service", "--serves", "celery-revoked", "--serves", "celery-control")
 	site := newCelerySite(t, "WORKMANAGER_NODE=https://"+p.addr["a"], "WORKMANAGER_CA="+filepath.Join(p.keys, "ca.crt"),
 		"WORKMANAGER_TOKEN="+p.made.Tokens["client"], "SITE_TOKEN_OPERATOR="+p.made.Tokens["operator"],
 		"SITE_TOKEN_SERVICE="+strings.TrimSpace(service.Out.String()))
 
-	p.flags = []string{"--workers", "0"}
+	p.flags = []string{"--workers", "0", "--min-retention", "1h"}
 	p.a, p.b = p.up("a"), p.up("b")
 	p.inStep()
 	site.unittest("test_tokens")
+	site.unittest("test_django")
 }
 
 func TestCelery_workerExecutesCommands(t *testing.T) {

@@ -9,13 +9,14 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Mapping
+from datetime import datetime, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import workmanager
 from celery import signals, states
 
-from . import clients, control, internals, leases, lost, messages, private
+from . import clients, control, internals, leases, lost, messages, private, results
 from .delivery import Delivery, Slots
 from .internals import Controller, Ending, Outcome, TaskRequest
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("workmanager.celery")
 
 _RETRY_INTERVAL = 1.0  # seconds between requests that fail
+_MAX_SNOOZE = 30  # seconds; a job fails after 1,000 snoozes, which then take 8 hours
 _MAX_CHECK_AGE = 1.0  # a task that has waited longer than this is checked for a revocation again
 
 _SUCCEEDED = Outcome(Ending.SUCCEEDED)
@@ -115,6 +117,22 @@ class Dispatcher:
         delivery.checked_at = time.monotonic()
         self._loop.call_soon(proceed)
 
+    def _check_early(self, delivery: Delivery, eta: datetime, proceed: Callable[[], None]) -> None:
+        """Learn whether a revocation or `job reschedule` made a job due, and then call proceed on the loop."""
+        job, task_id = delivery.job, delivery.envelope.task_id
+        try:
+            is_revoked = results.is_revoked(self._controller.app, task_id)
+        except Exception as error:  # each backend has its own classes
+            left = (eta - datetime.now(timezone.utc)).total_seconds()
+            log.warning(private.log_template(job, "snoozing, since the result backend fails: %r"), job.id, error)
+            private.begin(job)  # or the job would be released without a delay
+            raise workmanager.Snooze(min(job.attempt, _MAX_SNOOZE, left)) from error
+
+        # Other workers go by the record, since the state may be that of an earlier task with this ID.
+        if is_revoked and _is_foreign(job):
+            self._loop.call_soon(partial(self._controller.add_revoked, task_id))
+        self._loop.call_soon(proceed)
+
     def _insist(self, job: workmanager.Attempt, action: str, request: Callable[[], _Result]) -> _Result:
         """Repeat a request until it succeeds. At a stop or the end of the lease, release the job instead."""
         has_warned = False
@@ -186,11 +204,11 @@ class Dispatcher:
         if delivery.job.name.partition(" ")[0] == delivery.envelope.task_id:  # an ID may contain a space
             delivery.checked_at = delivery.leased.checked_at
 
-        # A revocation makes a delayed job due, but another client's record is hidden from this worker.
-        may_be_revoked = delivery.envelope.is_early and _is_foreign(delivery.job)
-        if may_be_revoked and self._has_state(delivery.envelope, states.REVOKED):
-            self._controller.add_revoked(delivery.envelope.task_id)
-        self._after_check(delivery, partial(self._deliver, delivery))
+        proceed = partial(self._after_check, delivery, partial(self._deliver, delivery))
+        if eta := delivery.envelope.early_for:
+            _continue_in_thread(delivery, partial(self._check_early, delivery, eta, proceed))
+        else:
+            proceed()
 
     def _after_check(self, delivery: Delivery, proceed: Callable[[], None]) -> None:
         """Call proceed, now or later, when the look for a revocation is recent."""
@@ -205,7 +223,7 @@ class Dispatcher:
     def _discard(self, job: workmanager.Attempt, envelope: messages.Envelope) -> None:
         """Let Celery store REVOKED and end the task's chord. That needs no slot."""
         deliver = self._delivers.get(job.kind)
-        if deliver is None or self._has_state(envelope, states.SUCCESS):
+        if deliver is None or self._has_succeeded(envelope):
             return
         self._controller.add_revoked(envelope.task_id)
         try:
@@ -215,19 +233,19 @@ class Dispatcher:
 
     def _mark_revoked(self, delivery: Delivery) -> None:
         """Let Celery discard the task, unless its ID has a stored success, which REVOKED would replace."""
-        if self._has_state(delivery.envelope, states.SUCCESS):
+        if self._has_succeeded(delivery.envelope):
             may_have_run = delivery.job.attempt > 1 or delivery.failure
             delivery.is_discarded = not may_have_run  # the success is that of another job with this ID
             delivery.settle(_SUCCEEDED)
         else:
             self._controller.add_revoked(delivery.envelope.task_id)
 
-    def _has_state(self, envelope: messages.Envelope, state: str) -> bool:
-        """Report whether the result backend has this state. Celery announces no request for a revoked task."""
+    def _has_succeeded(self, envelope: messages.Envelope) -> bool:
+        """Report whether the result backend has a success. Celery announces no request for a revoked task."""
         try:
             task = self._controller.app.tasks[envelope.payload["headers"]["task"]]
-            return bool(task.backend.get_state(envelope.task_id) == state)
-        except Exception:  # the task is unknown, or its backend is absent or down
+            return bool(results.read_state(task.backend, envelope.task_id) == states.SUCCESS)
+        except Exception:  # the task is unknown, or its backend is down
             return False
 
     def _deliver(self, delivery: Delivery) -> None:

@@ -34,8 +34,8 @@ class Envelope(NamedTuple):
     sent_at: datetime
     tag: str
     """The payload's delivery tag, which no other delivery has."""
-    is_early: bool = False
-    """The job was rescheduled, and is due before its task's eta."""
+    early_for: datetime | None = None
+    """The task's eta, if the job was rescheduled and is due before that."""
 
 
 def kind_of(queue: str) -> str:
@@ -120,12 +120,12 @@ def decode(job: workmanager.Attempt) -> Envelope:
         properties["delivery_tag"] = tag
         properties["delivery_info"]["redelivered"] = job.attempt > 1
 
-        is_early = False
+        early_for = None
         if headers.get("eta"):
             eta, now = _parse_time(headers["eta"]), datetime.now(timezone.utc)
-            is_early = now < eta
+            early_for = eta if now < eta else None
             headers["eta"] = min(eta, now).isoformat()  # the job is due, so Celery must not hold it
-        return Envelope(payload, str(headers["id"]), _parse_time(payload.pop("sent_at")), tag, is_early)
+        return Envelope(payload, str(headers["id"]), _parse_time(payload.pop("sent_at")), tag, early_for)
     except (ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         problem = f"{type(error).__name__}: {error}"
         raise ValueError(f"the input is not a Celery message ({problem}); send tasks through Celery") from error

@@ -1,7 +1,8 @@
-"""Storing REVOKED in a result backend, which may retry or block forever."""
+"""Storing and reading REVOKED in a result backend, which may retry or block forever."""
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import logging
 import os
@@ -22,16 +23,38 @@ log = logging.getLogger("workmanager.celery")
 _TIMEOUT = 5  # seconds without progress after which the remaining tasks are skipped
 
 
+def defer_to_commit(function: Callable[[], None]) -> bool:
+    """If a state would join a Django transaction, call function after its commit, and return True.
+
+    Until the commit, no worker could read that state, and one that stores the same row would block.
+    """
+    app, connection = _sending_app(), None
+    with contextlib.suppress(Exception):  # store_revoked logs it
+        connection = _django_connection(app.backend) if _is_django(app) else None
+    if not (connection and connection.in_atomic_block):
+        return False
+
+    def run() -> None:
+        try:
+            function()
+        except Exception as error:  # it would skip the application's other hooks
+            log.warning("cannot discard revoked tasks before their time; the revocation is recorded: %r", error)
+
+    connection.on_commit(run)
+    return True
+
+
 def store_revoked(task_ids: Collection[str]) -> set[str]:
-    """Store REVOKED for the tasks that have not ended, and return those that have this state now."""
-    apps = clients.sending_apps()
-    app = apps[0] if len(apps) == 1 else current_app._get_current_object()
+    """Store REVOKED for the tasks that have not ended, and return those for which this state is committed now."""
+    app = _sending_app()
 
     stored, failure = set(), None
     deadline = time.monotonic() + _TIMEOUT
     for task_id in task_ids:
         try:
-            if _call(app, functools.partial(_store, app, task_id)):
+            store = functools.partial(_store, app, task_id)
+            is_stored = store() if _is_django(app) else _call(app, store)
+            if is_stored:
                 stored.add(task_id)
             deadline = time.monotonic() + _TIMEOUT
         except Exception as error:  # each backend has its own classes
@@ -44,9 +67,57 @@ def store_revoked(task_ids: Collection[str]) -> set[str]:
     return stored
 
 
+def is_revoked(app: Celery, task_id: str) -> bool:
+    """Report whether store_revoked has stored the task's state. Raise if the backend fails or is silent."""
+    return _call(app, lambda: read_state(app.backend, task_id) == states.REVOKED)
+
+
+def read_state(backend: Any, task_id: str) -> str:
+    """Return a task's state in a worker. Without a backend it is PENDING."""
+    if isinstance(backend, DisabledBackend):
+        return str(states.PENDING)
+    connection = _django_connection(backend)
+
+    def read() -> Any:
+        if hasattr(backend, "TaskModel"):  # the backend itself might read a replica that is behind
+            return backend.TaskModel.objects.db_manager(connection.alias).get_task(task_id).status
+        return backend.get_state(task_id)
+
+    if connection:
+        with contextlib.suppress(Exception):
+            return str(read())
+        connection.close()  # the database may have closed it, and Celery reconnects only around a task
+    return str(read())
+
+
+def _sending_app() -> Celery:
+    apps = clients.sending_apps()
+    return apps[0] if len(apps) == 1 else current_app._get_current_object()
+
+
+def _is_django(app: Celery) -> bool:
+    """Report whether a sender must use the backend in its own thread, to which Django's transactions belong."""
+    return str(app.backend_cls or app.conf.result_backend).startswith("django")
+
+
+def _django_connection(backend: Any) -> Any:
+    """Return the thread's connection for the writes of django-db, or of django-cache on a database. Else None."""
+    cache = getattr(backend, "cache_backend", None)
+    model = getattr(backend, "TaskModel", None) or getattr(cache, "cache_model_class", None)
+    if model is None:
+        return None
+
+    from django.db import connections, router
+
+    return connections[router.db_for_write(model)]
+
+
 def _store(app: Celery, task_id: str) -> bool:
     if isinstance(app.backend, DisabledBackend):
         return False
+    connection = _django_connection(app.backend)
+    if connection and not connection.get_autocommit():
+        raise RuntimeError("Django's autocommit is off; revoke in transaction.atomic, or outside a transaction")
 
     asked_at = time.monotonic()
     state = app.backend.get_state(task_id)
@@ -59,13 +130,12 @@ def _store(app: Celery, task_id: str) -> bool:
     return True
 
 
-def _call(app: Celery, function: Callable[[], Any]) -> Any:
+def _call(app: Celery, function: Callable[[], bool]) -> bool:
     """Call a function that uses app.backend, with a timeout. Even reading that attribute may connect."""
-    backend = app.backend_cls or app.conf.result_backend
-    if not backend or str(backend).startswith("django"):  # Django's connections and transactions belong to a thread
+    if not (app.backend_cls or app.conf.result_backend):
         return function()
 
-    future: Future[Any] = Future()
+    future: Future[bool] = Future()
     calls = _start_thread(os.getpid())
     calls.put((future, function))
     try:

@@ -288,13 +288,16 @@ class ControlTest(unittest.TestCase):
             self.assert_ends(result.id, "completed")
             nothing.apply_async(task_id=result.id, countdown=3600)
             app.control.revoke(result.id, destination=[WORKER], reply=True, timeout=60, **options)
+            self.assertEqual(job_states(result.id), ["completed", "scheduled"])
+            client.reschedule(support.jobs_of(result.id)[1])
             self.assertEqual(client.wait(support.jobs_of(result.id)[1], 60)["state"], "cancelled")
             self.assertEqual(app.backend.get_task_meta(result.id, cache=False)["status"], "SUCCESS")
 
-    def test_revoke_without_a_backend_does_not_warn(self) -> None:
-        result = nothing.apply_async(queue="unread")
+    def test_revoke_without_a_backend_keeps_the_time_and_does_not_warn(self) -> None:
+        result = nothing.apply_async(queue="unread", countdown=3600)
         code = f"import celery; celery.Celery(broker='workmanager.celery://').control.revoke({result.id!r})"
         self.assertEqual(subprocess.check_output([sys.executable, "-c", code], stderr=subprocess.STDOUT), b"")
+        self.assertEqual(job_states(result.id), ["scheduled"])
 
     def test_revoke_warns_once_and_exits_if_the_backend_is_down(self) -> None:
         code = """if True:
