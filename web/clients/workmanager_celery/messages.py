@@ -83,6 +83,14 @@ def is_cancellable(job_input: bytes, is_state_stored: bool) -> bool:
         return False
 
 
+def eta_of(job_input: bytes) -> datetime | None:
+    """Return the eta of the task in a job's input, if it has one."""
+    try:
+        return _parse_time(json.loads(job_input)["headers"]["eta"])
+    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):  # no eta, or no message
+        return None
+
+
 def _has_chord(signature: dict[str, Any]) -> bool:
     return signature.get("subtask_type") == "chord" or bool(signature["options"].get("chord"))
 

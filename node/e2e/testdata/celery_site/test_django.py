@@ -165,6 +165,12 @@ class SenderTest(unittest.TestCase):
             task.revoke()
         self.assertEqual(self.observe(task), ("scheduled", "PENDING", 1))
 
+    def test_job_that_was_postponed_keeps_its_time(self) -> None:
+        task = send("unread", countdown=900)
+        client.reschedule(job_of(task), delay=DAY)
+        task.revoke()
+        self.assertEqual(self.observe(task), ("scheduled", "REVOKED", 1))
+
     def test_error_at_the_commit_spares_the_other_hooks(self) -> None:
         task, hook = send("unread"), mock.Mock()
         with contextlib.ExitStack() as stack, transaction.atomic("results"):
