@@ -63,11 +63,10 @@ func (w *refWriter) scheduleInputFetch(j *jobs.Job) {
 	}
 }
 
-// uncachedSQL selects the recently failed jobs (rank 1) whose inputs this node lacks. "mark = 0" excludes those with
-// Job.Missing set. The redundant IN lets SQLite use the partial index of ended jobs.
+// uncachedSQL selects the recently failed jobs whose inputs this node lacks, except those with Job.Missing set.
 const uncachedSQL = `
 SELECT j.id FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
-WHERE j.rank IN (1, 2) AND j.rank = 1 AND j.mark = 0 AND j.done_at > ? AND t.due IS NULL AND (t.input IS NOT NULL OR t.files IS NOT NULL)`
+WHERE ` + inEndedIndex + ` AND j.rank = 1 /* failed */ AND j.mark = 0 /* none */ AND j.done_at > ? AND t.due IS NULL AND (t.input IS NOT NULL OR t.files IS NOT NULL)`
 
 // mayLackInputs reports whether the peer may have inputs that this node lacks.
 func (s *Blobs) mayLackInputs() bool { return s.Reading().Peer != "" && s.HasProgramJobs() }

@@ -19,7 +19,7 @@ const (
 	keptSQL = `
 SELECT t.n, t.due, j.done_at, j.rank, coalesce(t.owner, ''), coalesce(t.output_size, 0), coalesce(length(t.small_input), 0)
 FROM tasks AS t INDEXED BY tasks_due CROSS JOIN jobs AS j ON j.n = t.n
-WHERE t.phase = 3 AND t.due BETWEEN ?1 AND ?3 AND (t.due > ?1 OR t.n > ?2) ORDER BY t.due, t.n LIMIT ?4`
+WHERE t.phase = ` + phaseOver + ` AND t.due BETWEEN ?1 AND ?3 AND (t.due > ?1 OR t.n > ?2) ORDER BY t.due, t.n LIMIT ?4`
 
 	// maxYieldPages bounds the pages that one search reads before the space and the peer's consent are checked again.
 	maxYieldPages = 20

@@ -107,7 +107,7 @@ func scanEnd(weight int64, visit func(End)) func(scanner) error {
 
 const nextDelayedSQL = `
 SELECT j.id, ` + taskColumns + `
-FROM (SELECT n, due FROM tasks INDEXED BY tasks_due WHERE phase = %d AND due IS NOT NULL ORDER BY due LIMIT %d) AS d
+FROM (SELECT n, due FROM tasks INDEXED BY tasks_due WHERE phase = %d AND ` + inDueIndex + ` ORDER BY due LIMIT %d) AS d
 CROSS JOIN tasks AS t ON t.n = d.n CROSS JOIN jobs AS j ON j.n = t.n WHERE %s ORDER BY d.due LIMIT %d`
 
 // NextDelayed calls visit for up to limit jobs in the given phase, Scheduled or Paused, the earliest first. It uses only

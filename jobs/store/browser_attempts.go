@@ -26,13 +26,13 @@ type JobAttempts struct {
 const attemptsPage = 1000
 
 const (
-	attemptColumns = `j.id, coalesce(j.owner, ''), j.rank, coalesce(t.phase, 0), t.info`
+	attemptColumns = `j.id, coalesce(j.owner, ''), j.rank, coalesce(t.phase, 0 /* ready */), t.info`
 	// The first two columns of each query give the position of the row, from which the next page continues.
 	tallyAttemptsSQL = `
 SELECT t.created_at, t.n, ` + attemptColumns + ` FROM tasks AS t INDEXED BY tasks_listed CROSS JOIN jobs AS j ON j.n = t.n
 WHERE t.tally = ?1 AND t.created_at <= ?2 AND (t.created_at < ?2 OR t.n < ?3) AND t.attempt >= ?4 ORDER BY t.created_at DESC, t.n DESC LIMIT ?5`
 	changedAttemptsSQL = `
-SELECT j.lseq, 0, ` + attemptColumns + ` FROM jobs AS j LEFT JOIN tasks AS t ON t.n = j.n AND j.rank > 0 AND t.tally IN (SELECT id FROM tallies WHERE %s)
+SELECT j.lseq, 0, ` + attemptColumns + ` FROM jobs AS j LEFT JOIN tasks AS t ON t.n = j.n AND j.rank > 0 /* not open */ AND t.tally IN (SELECT id FROM tallies WHERE %s)
 WHERE j.lseq > %s AND j.lseq <= %s AND j.kind IS NOT NULL ORDER BY j.lseq LIMIT %d`
 )
 
@@ -51,12 +51,12 @@ func scanAttempts(r scanner, position *[2]int64) (j JobAttempts, ok bool, _ erro
 // EndedAttempts calls visit for up to limit ended jobs that match f: first the failed jobs, and within
 // a state the newest. The filter's Name, Search, Since and Until are ignored.
 func (s *Browser) EndedAttempts(ctx context.Context, f jobs.Filter, limit int, visit func(JobAttempts)) error {
-	return s.eachInTallies(ctx, f, "rank > 0", 0, limit, visit)
+	return s.eachInTallies(ctx, f, "rank > 0 /* not open */", 0, limit, visit)
 }
 
 // OpenAttempts is EndedAttempts for the open jobs that have been leased at least once.
 func (s *Browser) OpenAttempts(ctx context.Context, f jobs.Filter, limit int, visit func(JobAttempts)) error {
-	return s.eachInTallies(ctx, f, "rank = 0", 1, limit, visit)
+	return s.eachInTallies(ctx, f, "rank = "+rankOpen, 1, limit, visit)
 }
 
 // eachInTallies calls visit for up to limit jobs that match f and have been leased at least minLeases times. ranks is

@@ -180,30 +180,30 @@ func (sel *selection) matchingTallies() string {
 // or under a key with an ID.
 var staleTalliesSQL = `
 SELECT DISTINCT owner, run, label, kind FROM tallies AS y
-WHERE rank = 1 AND (mask_quoted(error) != error OR ` + isClippedSQL + ` OR id_remnant(error) != '')
+WHERE rank = 1 /* failed */ AND (mask_quoted(error) != error OR ` + isClippedSQL + ` OR id_remnant(error) != '')
   AND error != (SELECT error_key(` + errorAndName + `) FROM tasks AS t INDEXED BY tasks_listed WHERE t.tally = y.id LIMIT 1)`
 
-// regroupSQL replaces the tallies of a run's failed jobs. The old tallies have rank -1 meanwhile.
+// regroupSQL replaces the tallies of a run's failed jobs. The old tallies have rankRegrouping meanwhile.
 var regroupSQL = func() []string {
 	const (
 		ofRun   = "owner = ?1 AND run = ?2 AND label = ?3 AND kind = ?4"
-		insert  = "INSERT OR IGNORE INTO tallies (owner, run, label, kind, rank, error, began_at, first_at, last_at) SELECT ?1, ?2, ?3, ?4, 1, "
+		insert  = "INSERT OR IGNORE INTO tallies (owner, run, label, kind, rank, error, began_at, first_at, last_at) SELECT ?1, ?2, ?3, ?4, 1 /* failed */, "
 		key     = "error_key(" + errorAndName + ")"
-		isOld   = "t.tally IN (SELECT id FROM tallies WHERE " + ofRun + " AND rank = -1)"
-		idOf    = "SELECT id FROM tallies WHERE " + ofRun + " AND rank = 1 AND error = "
+		isOld   = "t.tally IN (SELECT id FROM tallies WHERE " + ofRun + " AND rank = " + rankRegrouping + ")"
+		idOf    = "SELECT id FROM tallies WHERE " + ofRun + " AND rank = 1 /* failed */ AND error = "
 		other   = "'" + otherErrors + "'"
 		members = " FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE t.tally = tallies.id"
 	)
 	return []string{
-		"UPDATE tallies SET rank = -1 WHERE " + ofRun + " AND rank = 1",
+		"UPDATE tallies SET rank = " + rankRegrouping + " WHERE " + ofRun + " AND rank = " + rankFailed,
 		// Only maxErrors keys get a tally of their own. Prefer the keys of jobs that were not counted under "other
 		// errors", so that filters on their literal keys still match.
 		fmt.Sprint(insert, key, " AS k, 0, 0, 0 FROM tasks AS t WHERE ", isOld, " GROUP BY k ORDER BY min((SELECT error FROM tallies WHERE id = t.tally) = ", other, "), count(*) DESC LIMIT ", maxErrors),
 		insert + other + ", 0, 0, 0",
 		"UPDATE tasks AS t SET tally = coalesce((" + idOf + key + "), (" + idOf + other + ")) WHERE " + isOld,
-		"DELETE FROM tallies WHERE " + ofRun + " AND rank IN (-1, 1) AND NOT EXISTS (SELECT 1" + members + ")",
+		"DELETE FROM tallies WHERE " + ofRun + " AND rank IN (-1 /* regrouping */, 1 /* failed */) AND NOT EXISTS (SELECT 1" + members + ")",
 		"UPDATE tallies SET (jobs, began_at, first_at, last_at) = (SELECT count(*), min(j.created_at), min(max(j.created_at, j.done_at)), max(max(j.created_at, j.done_at))" +
-			members + ") WHERE " + ofRun + " AND rank = 1",
+			members + ") WHERE " + ofRun + " AND rank = " + rankFailed,
 	}
 }()
 

@@ -77,10 +77,14 @@ func (sel *selection) maxRows() int64 {
 	return maxMatches
 }
 
-// ranks returns the SQL comparison, such as " = 1", that selects sel.state in the column "rank". That column is the
-// stored state, 0 to 3: open, failed, cancelled or completed.
+// ranks returns the SQL comparison, such as " = 1", that selects sel.state in the column "rank".
 func (sel *selection) ranks() string {
-	return cmp.Or(map[jobs.State]string{"": " IN (0, 1, 2, 3)", jobs.StateFailed: " = 1", jobs.StateCancelled: " = 2", jobs.StateCompleted: " = 3"}[sel.state], " = 0")
+	return cmp.Or(map[jobs.State]string{
+		"":                  " IN " + allRanks,
+		jobs.StateFailed:    " = " + rankFailed,
+		jobs.StateCancelled: " = " + rankCancelled,
+		jobs.StateCompleted: " = " + rankCompleted,
+	}[sel.state], " = "+rankOpen)
 }
 
 // equal returns " AND column = value", or "" if value is empty.
@@ -214,7 +218,7 @@ func (sel *selection) failedRows() string {
 	if sel.Exhaustive {
 		bound = ""
 	}
-	return "(SELECT n, id, created_at, done_at, rank, kind, owner, err FROM jobs WHERE rank IN (1, 2) AND rank = 1" + sel.equal("owner", sel.Owner) + " ORDER BY created_at DESC" + bound + ") AS j"
+	return "(SELECT n, id, created_at, done_at, rank, kind, owner, err FROM jobs WHERE " + inEndedIndex + " AND rank = " + rankFailed + sel.equal("owner", sel.Owner) + " ORDER BY created_at DESC" + bound + ") AS j"
 }
 
 // minIDPrefix is the number of hex digits at which a search also matches job IDs.
@@ -225,7 +229,7 @@ func (s *Browser) sources(sel *selection) []source {
 	// A plain filter needs only the columns of the table "jobs", and no error text.
 	if sel.Plain() {
 		all := []source{s.plainSource(sel)}
-		if sel.Owner == "" && sel.Kind == "" && sel.ranks() == " = 0" { // in this case plainSource has only the hash jobs
+		if sel.Owner == "" && sel.Kind == "" && sel.ranks() == " = "+rankOpen { // in this case plainSource has only the hash jobs
 			all = append(all, source{sql: "SELECT t.created_at AS at, t.n AS n, 1 AS keep FROM tasks AS t INDEXED BY tasks_listed WHERE " + isOpenTask + sel.times("t.created_at")})
 		}
 		return all
@@ -299,7 +303,7 @@ func (s *Browser) plainSource(sel *selection) source {
 	case sel.state == jobs.StateCompleted:
 		at, index, where = "rseq", "jobs_results", "rseq IS NOT NULL"
 	case sel.state == jobs.StateFailed || sel.state == jobs.StateCancelled:
-		index, where = "jobs_ended", "rank IN (1, 2) AND rank"+sel.ranks()
+		index, where = "jobs_ended", inEndedIndex+" AND rank"+sel.ranks()
 	case sel.state != "":
 		homes := *s.homes.Load() // a job's home is the node that may lease the job
 		index, where = "jobs_open", inOpenIndex+" AND priority IN (0, 1, 2, 3, 4, 5, 6, 7, 8, 9) AND home"+sel.in(append([]string{s.opt.Node}, homes...))
@@ -307,7 +311,7 @@ func (s *Browser) plainSource(sel *selection) source {
 	if at == "rseq" {
 		keep += sel.times("created_at")
 		if s.HasProgramJobs() { // failed and cancelled program jobs have an rseq too
-			keep += " AND rank = 3"
+			keep += " AND rank = " + rankCompleted
 		}
 	} else {
 		where += sel.times("created_at")

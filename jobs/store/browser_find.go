@@ -276,7 +276,7 @@ type Grouping struct{ key, by, order string }
 
 // ByRun puts unfinished runs first, then the newest. The others put the largest group first.
 var (
-	ByRun   = Grouping{"run", "run, owner", "sum(rank = 0) > 0 DESC, min(began_at) DESC"}
+	ByRun   = Grouping{"run", "run, owner", "sum(rank = 0 /* open */) > 0 DESC, min(began_at) DESC"}
 	ByKind  = Grouping{"kind", "kind", "sum(jobs) DESC, kind"}
 	ByOwner = Grouping{"owner", "owner", "sum(jobs) DESC, owner"}
 )
@@ -289,7 +289,7 @@ func (s *Browser) Groups(ctx context.Context, f jobs.Filter, g Grouping, limit i
 		return nil, err
 	}
 	from := "SELECT id, owner, run, kind, rank, error, jobs, bytes, began_at, first_at, last_at FROM " + sel.matchingTallies() + " WHERE " + g.key + " != ''"
-	query := `SELECT ` + g.key + `, max(owner), json_group_array(DISTINCT kind), sum(jobs * (rank = 0)), sum(jobs * (rank = 1)), sum(jobs * (rank = 2)), sum(jobs * (rank = 3)),
+	query := `SELECT ` + g.key + `, max(owner), json_group_array(DISTINCT kind), sum(jobs * (rank = 0 /* open */)), sum(jobs * (rank = 1 /* failed */)), sum(jobs * (rank = 2 /* cancelled */)), sum(jobs * (rank = 3 /* completed */)),
   coalesce(sum(leased), 0), sum(bytes), min(began_at), min(first_at), max(last_at)
 FROM (` + from + `) LEFT JOIN (SELECT tally, count(*) AS leased FROM tasks AS t INDEXED BY tasks_due WHERE ` + sel.isRunning() + ` GROUP BY tally) ON tally = id
 GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(limit)

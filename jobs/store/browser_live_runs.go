@@ -11,7 +11,7 @@ import (
 )
 
 // "workmanager run" leases jobs before starting the programs, so only the heartbeats of an invocation show which
-// leased jobs (phase 1) are running.
+// leased jobs are running.
 
 // Invocations returns the "workmanager run" processes known from heartbeats.
 func (s *Browser) Invocations() jobs.Invocations { return s.heartbeats.Snapshot(s.opt.Now()) }
@@ -53,7 +53,7 @@ type startedTasks struct{ tallies, tasks []int64 }
 const runLeasesSQL = `
 SELECT t.tally, t.n, j.id, y.owner, y.run, coalesce(t.info ->> 'worker', ''), coalesce(t.info ->> 'since', '')
 FROM tasks AS t INDEXED BY tasks_due CROSS JOIN tallies AS y ON y.id = t.tally CROSS JOIN jobs AS j ON j.n = t.n
-WHERE t.phase = 1 AND t.due IS NOT NULL AND y.run != '' AND (?1 OR y.run IN (SELECT value FROM json_each(?2)))`
+WHERE ` + inLeasedPhase + ` AND y.run != '' AND (?1 OR y.run IN (SELECT value FROM json_each(?2)))`
 
 // started finds the leased jobs of runs whose programs have started, according to the heartbeats.
 func (s *Browser) started(ctx context.Context) (out startedTasks, err error) {
@@ -94,12 +94,12 @@ func jsonArray[T string | int64](values []T) string {
 // isRunning returns the condition that a task t is leased and its program has started.
 func (sel *selection) isRunning() string {
 	if len(sel.started.tallies) == 0 {
-		return "t.phase = 1 AND t.due IS NOT NULL"
+		return inLeasedPhase
 	}
 	in := func(values []int64) string {
 		return " IN (SELECT value FROM json_each(" + sel.arg(jsonArray(values)) + "))"
 	}
-	return "(t.phase = 1 AND t.due IS NOT NULL AND (t.tally NOT" + in(sel.started.tallies) + " OR +t.n" + in(sel.started.tasks) + "))"
+	return "(" + inLeasedPhase + " AND (t.tally NOT" + in(sel.started.tallies) + " OR +t.n" + in(sel.started.tasks) + "))"
 }
 
 // The Launch of a run (program, stdin and directory) is stored for as long as the run has jobs. It goes in the key-value

@@ -36,8 +36,8 @@ func (s *Browser) RetryingByKind(ctx context.Context, f jobs.Filter) (map[string
 // it in spite of the LIMIT.
 const openAttemptedSQL = `
 SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.attempt > 0 AND (?2 = '' OR t.owner = ?2) AND t.n IN (
-  SELECT n FROM (SELECT n FROM tasks INDEXED BY tasks_due WHERE phase IN (1, 2) AND due IS NOT NULL AND kind = ?1 LIMIT ?3)
-  UNION ALL SELECT n FROM (SELECT n FROM tasks INDEXED BY tasks_ready WHERE phase = 0 AND kind = ?1 LIMIT ?3))`
+  SELECT n FROM (SELECT n FROM tasks INDEXED BY tasks_due WHERE ` + inTimedPhase + ` AND kind = ?1 LIMIT ?3)
+  UNION ALL SELECT n FROM (SELECT n FROM tasks INDEXED BY tasks_ready WHERE ` + inReadyPhase + ` AND kind = ?1 LIMIT ?3))`
 
 // OpenAttempted calls visit for the open jobs that have been leased before. It uses only the filter's kind and owner.
 func (s *Browser) OpenAttempted(ctx context.Context, f jobs.Filter, visit func(*jobs.Task)) error {

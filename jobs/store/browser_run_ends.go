@@ -36,7 +36,7 @@ const (
 
 	endedSQL = `
 SELECT (SELECT a.stderr FROM actions AS a WHERE a.n = jobs.n), ` + displayColumns + ` FROM jobs
-WHERE rank > 0 AND kind IS NOT NULL
+WHERE rank > 0 /* not open */ AND kind IS NOT NULL
   AND EXISTS (SELECT 1 FROM tasks AS t CROSS JOIN tallies AS y ON y.id = t.tally WHERE t.n = jobs.n AND y.owner = ?1 AND y.run = ?2) AND `
 	endedSinceSQL = endedSQL + `lseq > ?3 AND lseq <= ?4 ORDER BY lseq`
 	endedByIDSQL  = endedSQL + `id IN (SELECT unhex(value) FROM json_each(?3))`
@@ -85,8 +85,8 @@ func (s *Browser) Ended(ctx context.Context, q EndedQuery) (page []EndedJob, cur
 }
 
 const (
-	readyCountSQL      = `SELECT count(*) FROM (SELECT 1 FROM tasks WHERE phase = 0 AND kind = ?1 AND ?2 = '' LIMIT ?3)`
-	ownedReadyCountSQL = `SELECT count(*) FROM (SELECT 1 FROM tasks INDEXED BY tasks_ready_owner WHERE phase = 0 AND owner IS NOT NULL AND owner = ?2 AND kind = ?1 LIMIT ?3)`
+	readyCountSQL      = `SELECT count(*) FROM (SELECT 1 FROM tasks WHERE ` + inReadyPhase + ` AND kind = ?1 AND ?2 = '' LIMIT ?3)`
+	ownedReadyCountSQL = `SELECT count(*) FROM (SELECT 1 FROM tasks INDEXED BY tasks_ready_owner WHERE ` + inOwnedReadyIndex + ` AND owner = ?2 AND kind = ?1 LIMIT ?3)`
 )
 
 // CountReady counts an owner's jobs of a kind that are ready to be leased, up to limit. The owner "" matches all jobs.

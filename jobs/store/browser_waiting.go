@@ -12,17 +12,11 @@ import (
 // waitingSQL has the condition on task t for each jobs.Waiting. Each includes the WHERE of its partial
 // index verbatim, or SQLite could not use the index.
 var waitingSQL = map[jobs.Waiting]string{
-	jobs.WaitRetrying:  "t.phase = 2 AND t.info ->> 'snoozed' IS NULL",
+	jobs.WaitRetrying:  "t.phase = 2 /* paused */ AND t.info ->> 'snoozed' IS NULL",
 	jobs.WaitSnoozed:   inPausedPhase + " AND t.info ->> 'snoozed' IS NOT NULL",
 	jobs.WaitScheduled: inScheduledPhase,
 	jobs.WaitHeld:      inHeldPhase,
 }
-
-const (
-	inPausedPhase    = "t.phase = 2 AND t.due IS NOT NULL"
-	inScheduledPhase = "t.phase = 4 AND t.due IS NOT NULL"
-	inHeldPhase      = "t.phase = 5"
-)
 
 // narrowIndex names an index with so few candidates for a filter that examining each is faster than
 // searching every tally. "" means that there is none.

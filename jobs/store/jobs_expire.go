@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	isExpired       = `created_at < ?1 AND gc_after < ?1 AND rank > 0`
+	isExpired       = `created_at < ?1 AND gc_after < ?1 AND rank > 0 /* not open */`
 	expiredSQL      = `SELECT n FROM jobs WHERE ` + isExpired + ` ORDER BY created_at LIMIT ?2`
 	expiredAmongSQL = `SELECT n, id, rank, pulled, home, rseq, kind FROM jobs NOT INDEXED WHERE ` + isExpired + ` AND n IN (SELECT value FROM json_each(?2))`
 	// oldestEndedSQL selects when the oldest ended job was created. Rather than search through a backlog of older
 	// open jobs, it settles for an earlier time.
 	oldestEndedSQL = `
-SELECT coalesce(min(created_at) FILTER (WHERE rank > 0), max(created_at), 0)
+SELECT coalesce(min(created_at) FILTER (WHERE rank > 0 /* not open */), max(created_at), 0)
 FROM (SELECT created_at, rank FROM jobs ORDER BY created_at LIMIT 256)`
 	nthCreatedSQL = `SELECT created_at FROM jobs WHERE created_at > ? ORDER BY created_at LIMIT 1 OFFSET ?`
 	dropSQL       = `DELETE FROM jobs WHERE n = ?`

@@ -17,7 +17,7 @@ type FailureGroup struct {
 	Example jobs.ID // the job that failed most recently
 }
 
-const failuresSQL = `SELECT err, done_at, id FROM jobs WHERE rank IN (1, 2) AND rank = 1 ORDER BY created_at DESC LIMIT ?1`
+const failuresSQL = `SELECT err, done_at, id FROM jobs WHERE ` + inEndedIndex + ` AND rank = 1 /* failed */ ORDER BY created_at DESC LIMIT ?1`
 
 // Failures reads up to limit of the newest failed jobs and groups them by error, most frequent first. It
 // also returns the number of jobs read.

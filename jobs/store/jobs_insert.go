@@ -59,15 +59,22 @@ func appendJobArgs(args []any, r *row) []any {
 		textIf(j.Owner != "", j.Owner), int64(j.Restarts), int64(j.Retries), textIf(j.Kind != "", j.Kind), markOf(j))
 }
 
+// The values of the column "mark".
+const (
+	markNone = iota
+	markMissing
+	markExpired
+)
+
 // markOf returns the value of the column "mark", which encodes Job.Missing and Job.Expired.
 func markOf(j *jobs.Job) int64 {
 	switch {
 	case j.Missing:
-		return 1
+		return markMissing
 	case j.Expired:
-		return 2
+		return markExpired
 	}
-	return 0
+	return markNone
 }
 
 // appendFreshJobArgs appends the arguments of insertFreshJobsSQL for one row.

@@ -16,10 +16,10 @@ const (
 WHERE created_at >= ?1 AND (created_at > ?1 OR n > ?2) ORDER BY created_at, n LIMIT ?3`
 
 	listEndedSQL = `SELECT ` + displayColumns + ` FROM jobs
-WHERE rank IN (1, 2) AND rank = ?4 AND created_at >= ?1 AND (created_at > ?1 OR n > ?2) ORDER BY created_at, n LIMIT ?3`
+WHERE ` + inEndedIndex + ` AND rank = ?4 AND created_at >= ?1 AND (created_at > ?1 OR n > ?2) ORDER BY created_at, n LIMIT ?3`
 
 	listCompletedSQL = `SELECT ` + displayColumns + ` FROM jobs
-WHERE rseq IS NOT NULL AND rseq > ?1 AND +rank = 3 ORDER BY rseq LIMIT ?2`
+WHERE rseq IS NOT NULL AND rseq > ?1 AND +rank = 3 /* completed */ ORDER BY rseq LIMIT ?2`
 )
 
 // List returns a page of the jobs in a state, or of all jobs for "". Completed jobs are in completion

@@ -63,12 +63,12 @@ func (p Place) Precedes(j *jobs.Job) bool {
 const (
 	// inOpenIndex is the condition of the index jobs_open. It omits the open program jobs of priority 0, which
 	// are nearly all, so that a submission writes one index less.
-	inOpenIndex = `rank = 0 AND (home <> '' OR priority > 0)`
+	inOpenIndex = `rank = ` + rankOpen + ` AND (home <> '' OR priority > 0)`
 	// openTallies selects the IDs of the tallies that count open program jobs, by which the index tasks_listed finds
 	// those jobs. It includes tally 0, which has all registry entries, whether open or ended.
-	openTallies = `(SELECT id FROM tallies WHERE rank = 0 UNION ALL SELECT 0)`
+	openTallies = `(SELECT id FROM tallies WHERE rank = 0 /* open */ UNION ALL SELECT 0)`
 	// isOpenTask is the condition that the task t belongs to an open job.
-	isOpenTask = `t.tally IN ` + openTallies + ` AND (t.tally <> 0 OR t.phase <> 3)`
+	isOpenTask = `t.tally IN ` + openTallies + ` AND (t.tally <> 0 OR t.phase <> 3 /* not over */)`
 
 	// openTasksSQL is openSQL for the jobs that jobs_open omits.
 	openTasksSQL = `SELECT ` + rowColumns + ` FROM jobs WHERE n IN (

@@ -45,7 +45,7 @@ const (
 	saveOwnerSQL = `INSERT INTO owners (owner, open) VALUES (?1, ?2) ON CONFLICT (owner) DO UPDATE SET open = ?2`
 	dropOwnerSQL = `DELETE FROM owners WHERE owner = ?`
 
-	recountOwnersSQL = `SELECT owner, count(*) FROM jobs WHERE owner IS NOT NULL AND rank = 0 GROUP BY owner`
+	recountOwnersSQL = `SELECT owner, count(*) FROM jobs WHERE owner IS NOT NULL AND rank = 0 /* open */ GROUP BY owner`
 )
 
 // load reads the stored counts.

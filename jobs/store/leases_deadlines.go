@@ -20,7 +20,7 @@ const (
 	// hasDueSQL hides its parameters from the planner with "+ 0". SQLite would otherwise compile it again at each call.
 	hasDueSQL = `SELECT EXISTS (SELECT 1 FROM tasks WHERE phase = ?1 + 0 AND due <= ?2 + 0)`
 	// timedTasksSQL selects the tasks whose deadline is in LeaseTime: those that are leased, or in a retry delay or snooze.
-	timedTasksSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase IN (1, 2) AND t.due IS NOT NULL`
+	timedTasksSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE ` + inTimedPhase
 
 	// dueBatchSize bounds the jobs that one transaction changes.
 	dueBatchSize = 256

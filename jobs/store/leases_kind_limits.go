@@ -35,11 +35,11 @@ func (w *taskWriter) callOnTasks() {
 }
 
 const leasedOfSQL = `
-SELECT kind, count(*) FROM tasks INDEXED BY tasks_due WHERE phase = 1 AND due IS NOT NULL AND kind >= ?1 AND kind < ?1 || 'A' GROUP BY kind`
+SELECT kind, count(*) FROM tasks INDEXED BY tasks_due WHERE ` + inLeasedPhase + ` AND kind >= ?1 AND kind < ?1 || 'A' GROUP BY kind`
 
 const leasedJobsOfSQL = `
 SELECT t.kind, j.id FROM tasks AS t INDEXED BY tasks_due JOIN jobs AS j ON j.n = t.n
-WHERE t.phase = 1 AND t.due IS NOT NULL AND t.kind >= ?1 AND t.kind < ?1 || 'A'`
+WHERE ` + inLeasedPhase + ` AND t.kind >= ?1 AND t.kind < ?1 || 'A'`
 
 // LeasedUnder returns the number of leased jobs to which the limit of a kind applies.
 func (s *TaskTable) LeasedUnder(ctx context.Context, limits jobs.KindLimits, kind string) (n int, _ error) {

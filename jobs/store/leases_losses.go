@@ -13,11 +13,11 @@ import (
 
 const (
 	leasesByWorkerSQL = `
-SELECT coalesce(info ->> 'worker', ''), count(*) FROM tasks INDEXED BY tasks_due WHERE phase = 1 AND due IS NOT NULL GROUP BY 1`
+SELECT coalesce(info ->> 'worker', ''), count(*) FROM tasks INDEXED BY tasks_due WHERE ` + inLeasedPhase + ` GROUP BY 1`
 	// repeatedLeasesSQL selects the leased jobs whose attempt number exceeds the argument.
 	repeatedLeasesSQL = `
 SELECT j.id, ` + taskColumns + ` FROM tasks AS t INDEXED BY tasks_due CROSS JOIN jobs AS j ON j.n = t.n
-WHERE t.phase = 1 AND t.due IS NOT NULL AND t.attempt > ?`
+WHERE ` + inLeasedPhase + ` AND t.attempt > ?`
 )
 
 // expiryPass is one pass over the leases that are due.

@@ -10,7 +10,7 @@ import (
 )
 
 // The registry has the programs that operators registered as NAME@VERSION ("program add"), pauses (operator
-// commands to stop leasing jobs) and limits. Registry entries are stored as ready (phase 0) program jobs
+// commands to stop leasing jobs) and limits. Registry entries are stored as ready program jobs
 // with the reserved kinds (see jobs.Reserved), which no worker can lease. The entries are thus replicated,
 // backed up and restored like jobs. This file decodes the rows. Lists and counts omit the entries.
 
@@ -74,7 +74,7 @@ func (s *Registry) StoredLimits(ctx context.Context) ([]jobs.KindLimit, error) {
 
 const registrySQL = `
 SELECT t.kind, j.id, j.created_at, coalesce(t.info ->> 'name', ''), a.action FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n CROSS JOIN actions AS a ON a.n = t.n
-WHERE t.phase = 0 AND t.kind IN (?, ?, ?) ORDER BY j.created_at, j.id`
+WHERE ` + inReadyPhase + ` AND t.kind IN (?, ?, ?) ORDER BY j.created_at, j.id`
 
 // readRegistry returns the cached snapshot, after rereading the registry if a commit has changed an
 // entry.

@@ -12,7 +12,7 @@ func (s *Registry) RegistryVersion() int64 { return s.registryVersion.Load() }
 
 const cronRowsSQL = `
 SELECT j.id, a.action FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n CROSS JOIN actions AS a ON a.n = t.n
-WHERE t.phase = 0 AND t.kind = ?`
+WHERE ` + inReadyPhase + ` AND t.kind = ?`
 
 // CronRows returns the actions of the open rows that store schedules. They are kept out of the registry's
 // snapshot, because every lease request waits while the snapshot is reread.

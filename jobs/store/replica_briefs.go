@@ -15,7 +15,7 @@ import (
 // and together with the job's small blobs. This file attaches briefs to outgoing rows and stores incoming briefs
 // as tasks. A task is a program job's row in the SQL table "tasks".
 
-const briefSQL = `SELECT a.action, iif(t.phase = 1, NULL, a.stderr), ` + taskColumns + ` FROM tasks AS t LEFT JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
+const briefSQL = `SELECT a.action, iif(t.phase = 1 /* leased */, NULL, a.stderr), ` + taskColumns + ` FROM tasks AS t LEFT JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
 // maxSmallBytes bounds the small blobs sent with one row. The peer fetches the rest.
 const maxSmallBytes = 8 * content.SmallBytes

@@ -9,7 +9,7 @@ import (
 
 // feedBriefsSQL is briefSQL for the rows of feedSQL from the lseq ?1 on.
 const feedBriefsSQL = `
-SELECT a.action, iif(t.phase = 1, NULL, a.stderr), ` + taskColumns + `
+SELECT a.action, iif(t.phase = 1 /* leased */, NULL, a.stderr), ` + taskColumns + `
 FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n LEFT JOIN actions AS a ON a.n = j.n
 WHERE j.lseq >= ?1 AND j.lseq <= ?2 AND j.via IS NOT ?3 AND j.kind IS NOT NULL AND j.purged = 0 ORDER BY j.lseq`
 

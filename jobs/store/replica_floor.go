@@ -40,9 +40,9 @@ const (
 	oldestUnraisedTaskSQL = `
 SELECT coalesce(min((
   SELECT j.created_at FROM tasks AS t INDEXED BY tasks_listed CROSS JOIN jobs AS j ON j.n = t.n
-  WHERE t.tally = y.id AND j.rank = 0 AND j.gc_after = 0 ORDER BY t.created_at LIMIT 1
+  WHERE t.tally = y.id AND j.rank = 0 /* open */ AND j.gc_after = 0 ORDER BY t.created_at LIMIT 1
 )), 0) FROM ` + openTallies + ` AS y`
-	oldestRaisedSQL = `SELECT max(gc_after, created_at) FROM jobs WHERE rank = 0 AND gc_after > 0 ORDER BY gc_after LIMIT 1`
+	oldestRaisedSQL = `SELECT max(gc_after, created_at) FROM jobs WHERE rank = 0 /* open */ AND gc_after > 0 ORDER BY gc_after LIMIT 1`
 
 	// belowSQL and tasksBelowSQL select the open hash jobs and program jobs whose retention key is before a given time.
 	belowSQL = `
@@ -51,7 +51,7 @@ WHERE ` + inOpenIndex + ` AND home = ?1 AND priority = ?2 AND created_at < ?3 AN
 	tasksBelowSQL = `
 SELECT n
 FROM (SELECT n AS task FROM tasks INDEXED BY tasks_listed WHERE tally IN ` + openTallies + ` AND created_at < ?1) CROSS JOIN jobs ON n = task
-WHERE rank = 0 AND home = '' AND created_at < ?1 AND gc_after < ?1 LIMIT ?2`
+WHERE rank = 0 /* open */ AND home = '' AND created_at < ?1 AND gc_after < ?1 LIMIT ?2`
 )
 
 // Promise durably guarantees that this node will create no row older than the returned time.

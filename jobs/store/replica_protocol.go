@@ -24,10 +24,10 @@ const replaceMetaSQL = `INSERT INTO meta (k, v) VALUES (?1, ?2) ON CONFLICT (k) 
 // Up to schema 8, each protocol version had its own flags in the SQL table "meta".
 const protocolsSQL = `SELECT
 	coalesce((SELECT v FROM meta WHERE k = 'peer_protocol'),
-		(SELECT 3 FROM meta WHERE k = 'peer_schedules' AND v),
-		(SELECT 2 FROM meta WHERE k = 'peer_contents' AND v), 0),
+		(SELECT 3 /* schedules */ FROM meta WHERE k = 'peer_schedules' AND v),
+		(SELECT 2 /* programs */ FROM meta WHERE k = 'peer_contents' AND v), 0),
 	coalesce((SELECT v FROM meta WHERE k = 'needed_protocol'),
-		(SELECT 3 FROM meta WHERE k = 'has_schedules' AND v), 0)`
+		(SELECT 3 /* schedules */ FROM meta WHERE k = 'has_schedules' AND v), 0)`
 
 func (r *protocolVersions) load(ctx context.Context, db *writeConn) error {
 	var peer int64

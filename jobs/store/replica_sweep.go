@@ -20,7 +20,7 @@ const (
 )
 
 const (
-	sweepSQL = `SELECT coalesce((SELECT v FROM meta WHERE k = 'sweep_stage'), 0), coalesce((SELECT v FROM meta WHERE k = 'sweep_at'), 0)`
+	sweepSQL = `SELECT coalesce((SELECT v FROM meta WHERE k = 'sweep_stage'), 0 /* none */), coalesce((SELECT v FROM meta WHERE k = 'sweep_at'), 0)`
 
 	checkpointedSQL = `SELECT ` + displayColumns + ` FROM jobs WHERE ` + inOpenIndex + ` AND home = ?1 AND ck_done > 0`
 )

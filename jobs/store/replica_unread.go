@@ -8,7 +8,7 @@ import (
 
 // unreadSQL takes the cursor's At, BackAt and BackTo, and a limit.
 const unreadSQL = `
-SELECT count(*), coalesce(sum(rank = 0 AND EXISTS (
+SELECT count(*), coalesce(sum(rank = 0 /* open */ AND EXISTS (
   SELECT 1 FROM tasks AS t WHERE t.n = unread.n AND t.info ->> 'opened_at' <= iif(?2 < ?3, ?2, ?1)
 )), 0) FROM (
   SELECT n, rank FROM jobs WHERE lseq > ?1 UNION ALL SELECT n, rank FROM jobs WHERE lseq > ?2 AND lseq <= ?3 LIMIT ?4

@@ -13,7 +13,7 @@ import (
 // kind, because the column kind is later in the row and so costs more to read.
 const resultsSQL = `
 SELECT id, result, iterations, done_at, rseq FROM jobs
-WHERE rseq IS NOT NULL AND rseq > ?1 AND rseq <= ?2 AND +rank = 3 AND purged = 0 AND home <> '' ORDER BY rseq`
+WHERE rseq IS NOT NULL AND rseq > ?1 AND rseq <= ?2 AND +rank = 3 /* completed */ AND purged = 0 AND home <> '' ORDER BY rseq`
 
 // Results returns the results after a cursor in rseq order. A client that follows the cursors at this node
 // sees every result exactly once; a client that switches over from the peer sees some twice and misses none.

@@ -56,7 +56,7 @@ func (c *lossFinder) checkRows(ctx context.Context) error {
 		columns += ", NULL AS owner, 0 AS restarts"
 	}
 	if c.schema < schemaTasks {
-		columns += ", 0 AS retries, NULL AS kind, 0 AS mark"
+		columns += ", 0 AS retries, NULL AS kind, 0 /* none */ AS mark"
 	}
 	query := "SELECT id, rhash, " + rowColumns + " FROM (SELECT " + columns + " FROM jobs)"
 	return sqlrows.Each(ctx, c.db.QueryContext, query, func(from scanner) error {

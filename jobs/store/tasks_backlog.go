@@ -13,8 +13,8 @@ import (
 type OwnerCount struct{ Open, Ended int64 }
 
 const countsByOwnerSQL = `
-SELECT kind, owner, sum(iif(rank = 0, jobs, 0)), sum(iif(rank > 0, jobs, 0)) FROM tallies
-WHERE rank IN (0, 1, 2, 3) AND kind IN (SELECT value FROM json_each(?)) GROUP BY kind, owner`
+SELECT kind, owner, sum(iif(rank = 0 /* open */, jobs, 0)), sum(iif(rank > 0 /* not open */, jobs, 0)) FROM tallies
+WHERE rank IN ` + allRanks + ` AND kind IN (SELECT value FROM json_each(?)) GROUP BY kind, owner`
 
 // CountsByOwner counts the jobs of some kinds, by kind and then by owner.
 func (s *TaskTable) CountsByOwner(ctx context.Context, kinds []string) (map[string]map[string]OwnerCount, error) {

@@ -66,7 +66,7 @@ const (
 	// A job keeps its first turn (queue position), so that after a lost attempt it returns to the front of the
 	// queue like any other job.
 	updateTurnSQL = `UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, turn = coalesce(turn, ?6) WHERE n = ?1`
-	unholdSQL     = `UPDATE OR ROLLBACK tasks SET phase = 0, turn = coalesce(turn, ?), info = json_set(info, '$.ready_at', ?) WHERE n = ?`
+	unholdSQL     = `UPDATE OR ROLLBACK tasks SET phase = 0 /* ready */, turn = coalesce(turn, ?), info = json_set(info, '$.ready_at', ?) WHERE n = ?`
 	updateTaskSQL = `
 UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, output = ?6, output_size = ?7, class = ?8, memory = ?9, tally = ?10,
   small_input = ?11, small_output = ?12 WHERE n = ?1`

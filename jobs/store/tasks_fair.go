@@ -141,9 +141,9 @@ const (
 	// sortRows is the number of jobs that get their lanes in one write.
 	sortRows = 1000
 
-	readyRowsSQL = `SELECT n FROM tasks WHERE phase = 0 AND kind = ?`
+	readyRowsSQL = `SELECT n FROM tasks WHERE ` + inReadyPhase + ` AND kind = ?`
 	// The condition is checked again, because a job may have started, and its row number may have been reused.
-	readyLabelsSQL = `SELECT n, coalesce(owner, ''), coalesce(info ->> '$.tags.label', '') FROM tasks NOT INDEXED WHERE phase = 0 AND kind = ? AND n` + amongRows
+	readyLabelsSQL = `SELECT n, coalesce(owner, ''), coalesce(info ->> '$.tags.label', '') FROM tasks NOT INDEXED WHERE phase = 0 /* ready */ AND kind = ? AND n` + amongRows
 	setLaneSQL     = `UPDATE OR ROLLBACK tasks SET lane = ?2 WHERE n = ?1 AND lane IS NOT ?2`
 )
 

@@ -12,7 +12,7 @@ import (
 // owner too, because the lanes of two owners can collide.
 const lanesSQL = `SELECT ` + turnOrder + `, ` + storedJobColumns + `
 FROM tasks AS t INDEXED BY tasks_fair CROSS JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n
-WHERE t.phase = 0 AND t.kind = ?1 AND t.class = ?3 AND t.priority = ?5 AND t.lane > ?6 AND t.lane <= ?7 AND (?2 = '' OR t.owner = ?2) AND t.memory <= ?4
+WHERE ` + inReadyPhase + ` AND t.kind = ?1 AND t.class = ?3 AND t.priority = ?5 AND t.lane > ?6 AND t.lane <= ?7 AND (?2 = '' OR t.owner = ?2) AND t.memory <= ?4
 ORDER BY t.lane, ` + turnOrder
 
 // readLanes returns the first limit jobs of c's class and priority in the lanes (after, last].

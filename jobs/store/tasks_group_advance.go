@@ -17,12 +17,12 @@ import (
 
 const (
 	frontSQL = `
-SELECT iif(state = 2, (SELECT kind FROM tasks AS t WHERE t.n = m.n AND t.phase = 5), NULL), ` + memberColumns + `
-FROM members AS m WHERE owner = ? AND key = ? AND state < 3 ORDER BY state, place, id`
+SELECT iif(state = 2 /* waiting */, (SELECT kind FROM tasks AS t WHERE t.n = m.n AND t.phase = 5 /* held */), NULL), ` + memberColumns + `
+FROM members AS m WHERE owner = ? AND key = ? AND state < 3 /* not scheduled */ ORDER BY state, place, id`
 
 	// lastTurnSQL returns the position of the back of the queue; see turnOrder.
 	lastTurnSQL = `
-SELECT max((SELECT coalesce(max(n), 0) << 16 FROM jobs), (SELECT coalesce(max(turn), 0) FROM tasks WHERE phase = 0 AND turn IS NOT NULL))`
+SELECT max((SELECT coalesce(max(n), 0) << 16 FROM jobs), (SELECT coalesce(max(turn), 0) FROM tasks WHERE ` + inReadyPhase + ` AND turn IS NOT NULL))`
 )
 
 // groupFront is the part of a group that decides which job may start.

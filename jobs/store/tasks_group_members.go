@@ -91,10 +91,10 @@ const (
 	// The member is identified by the row number n, because a task has no ID if another program has deleted its job's row.
 	deleteMemberSQL = `DELETE FROM members WHERE owner = ? AND key = ? AND state = ? AND place = ? AND n = ?`
 
-	activateMemberSQL = `UPDATE OR ROLLBACK members SET state = 0 WHERE owner = ? AND key = ? AND state = 2 AND place = ? AND id = ?`
+	activateMemberSQL = `UPDATE OR ROLLBACK members SET state = 0 /* active */ WHERE owner = ? AND key = ? AND state = 2 /* waiting */ AND place = ? AND id = ?`
 
 	lastPlaceIn  = `(SELECT coalesce(max(place), 0) FROM members WHERE owner = ?1 AND key = ?2 AND state = `
-	lastPlaceSQL = `SELECT max(` + lastPlaceIn + `0), ` + lastPlaceIn + `2), ` + lastPlaceIn + `3))`
+	lastPlaceSQL = `SELECT max(` + lastPlaceIn + `0 /* active */), ` + lastPlaceIn + `2 /* waiting */), ` + lastPlaceIn + `3 /* scheduled */))`
 )
 
 // memberWriter writes the SQL table "members", and lists the groups that the open transaction must reconcile.

@@ -11,11 +11,11 @@ import (
 const (
 	// miscountedHeldSQL returns the difference between the held tasks and the counter of each kind.
 	miscountedHeldSQL = `
-SELECT kind, sum(held) FROM (SELECT kind, 1 AS held FROM tasks WHERE phase = 5 UNION ALL SELECT kind, -held FROM kinds)
+SELECT kind, sum(held) FROM (SELECT kind, 1 AS held FROM tasks WHERE ` + inHeldPhase + ` UNION ALL SELECT kind, -held FROM kinds)
 GROUP BY kind HAVING sum(held)`
 	strayMembersSQL = `
-SELECT owner, key, ` + memberColumns + ` FROM members AS m WHERE NOT EXISTS (SELECT 1 FROM tasks AS t WHERE t.n = m.n AND t.phase <> 3)`
-	missingMembersSQL = `SELECT n FROM tasks WHERE phase <> 3 AND instr(info, '"group":{') AND n NOT IN (SELECT n FROM members)`
+SELECT owner, key, ` + memberColumns + ` FROM members AS m WHERE NOT EXISTS (SELECT 1 FROM tasks AS t WHERE t.n = m.n AND t.phase <> 3 /* not over */)`
+	missingMembersSQL = `SELECT n FROM tasks WHERE phase <> 3 /* not over */ AND instr(info, '"group":{') AND n NOT IN (SELECT n FROM members)`
 )
 
 // recountGroups is Recount for the held jobs. It also repairs the SQL table "members", in which a stray or

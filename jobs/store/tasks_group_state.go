@@ -11,7 +11,7 @@ import (
 
 var readyAttemptsSQL = `
 SELECT j.id, t.attempt + 1 FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
-WHERE t.phase = 0 AND j.id IN (` + repeat(tasksPerQuery, "?") + `)`
+WHERE t.phase = 0 /* ready */ AND j.id IN (` + repeat(tasksPerQuery, "?") + `)`
 
 // ReadyAttempts returns the attempts that this node would lease next, for the ready jobs among ids.
 func (s *TaskTable) ReadyAttempts(ctx context.Context, ids []jobs.ID) (map[jobs.Claim]bool, error) {
@@ -44,12 +44,12 @@ func (s *TaskTable) HasParkedBefore(q *jobs.OrderQuestion) bool {
 const maxEarlierJobs = 16
 
 const earlierJobsSQL = `
-SELECT m.id, t.phase = 1 FROM (
-  SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 0 LIMIT +?5)
-  UNION ALL SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 1 LIMIT +?5)
-  UNION ALL SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 2 AND place <= ?3 LIMIT +?5)
+SELECT m.id, t.phase = 1 /* leased */ FROM (
+  SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 0 /* active */ LIMIT +?5)
+  UNION ALL SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 1 /* parallel */ LIMIT +?5)
+  UNION ALL SELECT * FROM (SELECT id, n, place, state FROM members WHERE owner = ?1 AND key = ?2 AND state = 2 /* waiting */ AND place <= ?3 LIMIT +?5)
 ) AS m CROSS JOIN tasks AS t ON t.n = m.n
-WHERE t.phase = 1 OR m.state = 1 OR (m.place, m.id) < (?3, ?4)`
+WHERE t.phase = 1 /* leased */ OR m.state = 1 /* parallel */ OR (m.place, m.id) < (?3, ?4)`
 
 // EarlierJobs returns some of the open jobs that keep q's job from starting here: leased and parallel jobs,
 // and due jobs that precede it in the group. A lease of the job itself counts too.
@@ -72,7 +72,7 @@ type Blocker struct {
 	Job      jobs.ID // one of the parallel jobs, or else the job that is leased, ready or waiting for a retry
 }
 
-const countParallelSQL = `SELECT count(*) FROM (SELECT 1 FROM members WHERE owner = ? AND key = ? AND state = 1 LIMIT ?)`
+const countParallelSQL = `SELECT count(*) FROM (SELECT 1 FROM members WHERE owner = ? AND key = ? AND state = 1 /* parallel */ LIMIT ?)`
 
 // Blocker returns what the held jobs of an owner's group wait for. If a job that the caller saw as held has
 // become ready since, the result may be that job itself, or zero.
@@ -94,10 +94,10 @@ func (s *TaskTable) Blocker(ctx context.Context, owner, key string) (b Blocker, 
 // MaxHeldCount is the maximum result of CountHeld.
 const MaxHeldCount = maxCounted
 
-// A member in state 2 (memberWaiting) is either held or waiting for a retry, so the query also checks for phase 5 (Held).
+// A waiting member is either held or waiting for a retry, so the query also checks the phase.
 const countHeldSQL = `
 SELECT count(*) FROM (
-  SELECT 1 FROM members AS m CROSS JOIN tasks AS t ON t.n = m.n WHERE m.owner = ? AND m.key = ? AND m.state = 2 AND t.phase = 5 LIMIT ?)`
+  SELECT 1 FROM members AS m CROSS JOIN tasks AS t ON t.n = m.n WHERE m.owner = ? AND m.key = ? AND m.state = 2 /* waiting */ AND t.phase = 5 /* held */ LIMIT ?)`
 
 // CountHeld returns the number of held jobs in an owner's group, up to MaxHeldCount.
 func (s *TaskTable) CountHeld(ctx context.Context, owner, key string) (n int64, err error) {
@@ -106,7 +106,7 @@ func (s *TaskTable) CountHeld(ctx context.Context, owner, key string) (n int64, 
 }
 
 const firstHeldSQL = `
-SELECT j.id, ` + taskColumns + ` FROM (SELECT n FROM tasks WHERE phase = 5 AND kind = ?1 ORDER BY n LIMIT ?3) AS h
+SELECT j.id, ` + taskColumns + ` FROM (SELECT n FROM tasks WHERE ` + inHeldPhase + ` AND kind = ?1 ORDER BY n LIMIT ?3) AS h
 CROSS JOIN tasks AS t ON t.n = h.n CROSS JOIN jobs AS j ON j.n = t.n WHERE ?2 IN ('', t.owner) LIMIT ?4`
 
 // FirstHeld calls visit for up to limit held jobs of a kind, the oldest first. With an owner, it visits

@@ -12,8 +12,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// This file has the statistics of program jobs, whose details are in the SQL table "tasks". Phase 0 is ready
-// and phase 1 is leased. A class groups jobs with similar needs for cores, memory and architecture.
+// This file has the statistics of program jobs, whose details are in the SQL table "tasks".
+// A class groups jobs with similar needs for cores, memory and architecture.
 
 // kindCounts holds the job counts and the total duration of recent attempts for a kind. The SQL table "kinds"
 // does not store the number of open jobs, which the next start reads from the tallies.
@@ -63,8 +63,8 @@ ON CONFLICT (kind) DO UPDATE SET failed = ?2, cancelled = ?3, completed = ?4, ru
 // openByKindSQL counts the open jobs of each kind. Registry entries have no tally.
 const openByKindSQL = `
 SELECT kind, sum(jobs) FROM (
-  SELECT kind, jobs FROM tallies WHERE rank = 0
-  UNION ALL SELECT j.kind, 1 FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE t.tally = 0 AND j.rank = 0 AND j.kind IS NOT NULL
+  SELECT kind, jobs FROM tallies WHERE rank = 0 /* open */
+  UNION ALL SELECT j.kind, 1 FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE t.tally = 0 AND j.rank = 0 /* open */ AND j.kind IS NOT NULL
 ) GROUP BY kind`
 
 // kindWriter counts the program jobs of each kind.
@@ -263,7 +263,7 @@ func (s *TaskTable) Tasks(ctx context.Context, ids []jobs.ID) (map[jobs.ID]jobs.
 	return out, nil
 }
 
-const leasedTasksSQL = `SELECT j.id FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE t.phase = 1 AND t.due IS NOT NULL LIMIT ?`
+const leasedTasksSQL = `SELECT j.id FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE ` + inLeasedPhase + ` LIMIT ?`
 
 // LeasedTasks returns the IDs of up to limit leased program jobs.
 func (s *TaskTable) LeasedTasks(ctx context.Context, limit int) ([]jobs.ID, error) {
@@ -274,15 +274,15 @@ func (s *TaskTable) LeasedTasks(ctx context.Context, limit int) ([]jobs.ID, erro
 const (
 	isAheadOfTask  = `(priority > ?2 OR priority = ?2 AND ` + turnOrder + ` < (SELECT ` + turnOrder + ` FROM tasks AS t WHERE n = ?3))`
 	aheadOfTaskSQL = `
-SELECT count(*) FROM (SELECT 1 FROM tasks AS t WHERE phase = 0 AND kind = ?1 AND class = ?5 AND ` + isAheadOfTask + ` LIMIT ?4)`
+SELECT count(*) FROM (SELECT 1 FROM tasks AS t WHERE ` + inReadyPhase + ` AND kind = ?1 AND class = ?5 AND ` + isAheadOfTask + ` LIMIT ?4)`
 	ownedAheadOfTaskSQL = `
 SELECT count(*) FROM (SELECT 1 FROM tasks AS t INDEXED BY tasks_ready_owner
-WHERE phase = 0 AND owner IS NOT NULL AND owner = ?6 AND kind = ?1 AND class = ?5 AND ` + isAheadOfTask + ` LIMIT ?4)`
+WHERE ` + inOwnedReadyIndex + ` AND owner = ?6 AND kind = ?1 AND class = ?5 AND ` + isAheadOfTask + ` LIMIT ?4)`
 )
 
 // aheadInLaneSQL counts the jobs of higher priorities, and the earlier jobs of lane ?6. Each is one range of an index.
 func aheadInLaneSQL(ofOwner string) string {
-	const ofClass = `phase = 0 AND kind = ?1 AND class = ?5`
+	const ofClass = inReadyPhase + ` AND kind = ?1 AND class = ?5`
 	return `
 SELECT count(*) FROM (SELECT 1 FROM tasks WHERE ` + ofClass + ofOwner + ` AND priority > ?2
 UNION ALL SELECT 1 FROM tasks AS t INDEXED BY tasks_fair WHERE ` + ofClass + ofOwner + ` AND priority = ?2 AND lane = ?6
@@ -323,7 +323,7 @@ const (
 	// is a JSON object with the counters of open jobs.
 	miscountedKindsSQL = `
 SELECT kind, sum(o), sum(f), sum(x), sum(c) FROM (
-  SELECT kind, rank = 0 AS o, rank = 1 AS f, rank = 2 AS x, rank = 3 AS c FROM jobs WHERE kind IS NOT NULL
+  SELECT kind, rank = 0 /* open */ AS o, rank = 1 /* failed */ AS f, rank = 2 /* cancelled */ AS x, rank = 3 /* completed */ AS c FROM jobs WHERE kind IS NOT NULL
   UNION ALL SELECT kind, 0, -failed, -cancelled, -completed FROM kinds
   UNION ALL SELECT key, -value, 0, 0, 0 FROM json_each(?)
 ) GROUP BY kind HAVING sum(o) OR sum(f) OR sum(x) OR sum(c)`
@@ -386,7 +386,7 @@ func (s *TaskTable) recountKinds(ctx context.Context) error {
 const (
 	// maxCounted bounds the rows that QueuedOf counts per class.
 	maxCounted   = 10_000
-	allLeasedSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE t.phase = 1 AND t.due IS NOT NULL`
+	allLeasedSQL = `SELECT ` + taskColumns + ` FROM tasks AS t WHERE ` + inLeasedPhase
 )
 
 // QueuedOf counts the kind's waiting jobs by resource class. The argument waiting is their total, and an empty owner

@@ -16,7 +16,7 @@ import (
 
 // storedJobColumns are the columns that scanStoredJob reads, from jobs AS j, tasks AS t and actions AS a.
 const storedJobColumns = `j.v1, j.origin, j.created_at, j.lseq,
-  j.rank = 0 AND j.gc_after = 0 AND j.attempts = 0 AND j.lost = 0 AND j.retries = 0 AND j.restarts = 0 AND j.mark = 0 AND j.own_epoch = 0 AND j.home = ''
+  j.rank = 0 /* open */ AND j.gc_after = 0 AND j.attempts = 0 AND j.lost = 0 AND j.retries = 0 AND j.restarts = 0 AND j.mark = 0 /* none */ AND j.own_epoch = 0 AND j.home = ''
     AND j.verified = 0 AND j.pulled = 0 AND j.ck_done = 0 AND j.kept IS NULL AND j.ext IS NULL AND j.priority = t.priority AND j.owner IS t.owner,
   ` + cachedTaskColumns
 

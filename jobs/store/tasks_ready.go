@@ -14,9 +14,9 @@ import (
 // These conditions select ready (leasable) program jobs by kind (program name), owner or both. Each index
 // groups jobs by class (similar cores, memory and architecture), so a search skips jobs that do not fit.
 const (
-	readyOfKind  = `t.phase = 0 AND t.kind = ?1`
-	readyOfOwner = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2 AND t.kind = ?1`
-	readyOfAny   = `t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2`
+	readyOfKind  = inReadyPhase + ` AND t.kind = ?1`
+	readyOfOwner = readyOfAny + ` AND t.kind = ?1`
+	readyOfAny   = inReadyPhase + ` AND t.owner IS NOT NULL AND t.owner = ?2`
 	// turnOrder is the sort key of the ready jobs of one priority. It normally follows the order of insertion. A job
 	// that was held in a group has a turn instead: the position at the back of the queue when it became ready.
 	turnOrder = `coalesce(t.turn, t.n << 16)`

@@ -30,8 +30,8 @@ WITH RECURSIVE heads (n) AS (
 }
 
 var (
-	allHeadsSQL   = readyHeadsSQL(`t.phase = 0`)
-	ownedHeadsSQL = readyHeadsSQL(`t.phase = 0 AND t.owner IS NOT NULL AND t.owner = ?2`)
+	allHeadsSQL   = readyHeadsSQL(inReadyPhase)
+	ownedHeadsSQL = readyHeadsSQL(readyOfAny)
 )
 
 // eachReadyHead calls f for the first ready job of each kind, class and priority, with the time at which
@@ -106,11 +106,11 @@ const MaxReadyCount = maxCounted
 // The limit is part of these statements, because SQLite compiles one with a parameter in LIMIT for each call.
 var (
 	countLimit    = ` LIMIT ` + strconv.Itoa(maxCounted)
-	countReadySQL = `SELECT count(*) FROM (SELECT 1 FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?2` + countLimit + `)`
+	countReadySQL = `SELECT count(*) FROM (SELECT 1 FROM tasks WHERE ` + inReadyPhase + ` AND kind = ?1 AND class = ?2` + countLimit + `)`
 	countOwnedSQL = `
 SELECT count(*) FROM (SELECT 1 FROM tasks INDEXED BY tasks_ready_owner
-WHERE phase = 0 AND owner IS NOT NULL AND owner = ?3 AND kind = ?1 AND class = ?2` + countLimit + `)`
-	countUnownedSQL = `SELECT count(*) FROM (SELECT owner FROM tasks WHERE phase = 0 AND kind = ?1 AND class = ?2` + countLimit + `) WHERE owner IS NULL`
+WHERE ` + inOwnedReadyIndex + ` AND owner = ?3 AND kind = ?1 AND class = ?2` + countLimit + `)`
+	countUnownedSQL = `SELECT count(*) FROM (SELECT owner FROM tasks WHERE ` + inReadyPhase + ` AND kind = ?1 AND class = ?2` + countLimit + `) WHERE owner IS NULL`
 )
 
 // CountReadyOf counts an owner's ready jobs of a kind and class. The empty owner selects the jobs without
@@ -121,7 +121,7 @@ func (s *TaskTable) CountReadyOf(ctx context.Context, kind, owner string, class 
 	return n, s.readError("count queued program jobs", err)
 }
 
-const openByOwnerSQL = `SELECT kind, owner, sum(jobs) FROM tallies WHERE rank = 0 GROUP BY kind, owner`
+const openByOwnerSQL = `SELECT kind, owner, sum(jobs) FROM tallies WHERE rank = 0 /* open */ GROUP BY kind, owner`
 
 // OpenByOwner returns the number of open jobs by kind and owner, with the owner "" for jobs without one.
 func (s *TaskTable) OpenByOwner(ctx context.Context) (map[string]map[string]int64, error) {
@@ -176,7 +176,7 @@ func (a RunningAttempt) ProjectedSeconds(now time.Time, meanSeconds float64) flo
 const runningAttemptsSQL = `
 SELECT j.id, t.kind, y.owner, y.run, coalesce(t.info ->> 'worker', ''), coalesce(t.info ->> 'since', ''), coalesce(t.info ->> 'done', 0)
 FROM tasks AS t INDEXED BY tasks_due CROSS JOIN tallies AS y ON y.id = t.tally CROSS JOIN jobs AS j ON j.n = t.n
-WHERE t.phase = 1 AND t.due IS NOT NULL`
+WHERE ` + inLeasedPhase
 
 // RunningAttempts returns the attempts that are running at either node.
 func (s *Browser) RunningAttempts(ctx context.Context) ([]RunningAttempt, error) {

@@ -232,10 +232,10 @@ func readInfo(ctx context.Context, b *Info, db *sql.DB, check string) (err error
 	scan("SELECT count(*) FROM sqlite_schema WHERE name = 'names'", &contents)
 	if contents > 0 { // earlier schemas have no program jobs
 		scan(fmt.Sprintf("SELECT count(DISTINCT sum) FROM names WHERE size > %d", content.SmallBytes), &contents)
-		scan("SELECT count(*) FROM jobs WHERE rank = 0 AND kind IS NOT NULL", &open)
+		scan("SELECT count(*) FROM jobs WHERE rank = 0 /* open */ AND kind IS NOT NULL", &open)
 		scan("SELECT coalesce(sum(completed), 0) FROM kinds", &completed)
 		reserved := []any{jobs.CronKind, jobs.ProgramKind, jobs.PauseKind, jobs.LimitKind}
-		scan("SELECT count(*) FROM jobs WHERE rank = 0 AND kind IN (?, ?, ?, ?)", &b.OpenSettings, reserved...)
+		scan("SELECT count(*) FROM jobs WHERE rank = 0 /* open */ AND kind IN (?, ?, ?, ?)", &b.OpenSettings, reserved...)
 		scan("SELECT coalesce(sum(failed + cancelled + completed), 0) FROM kinds WHERE kind IN (?, ?, ?, ?)", &b.Settings, reserved...)
 		b.Settings += b.OpenSettings
 	}
