@@ -1,4 +1,4 @@
-// Package store keeps the rows of one node in SQLite.
+// Package store keeps the rows of one node in SQLite. The file schema.sql shows and explains every table and index.
 //
 // All writes go through a single writer: waiting writes are committed together in an immediate
 // transaction with synchronous=FULL, so a write that has returned is durable. In the transaction each
@@ -33,7 +33,7 @@
 // # Files
 //
 // A file is named after the part of [Store] that it mainly serves. Many also contain the writer's code for
-// that part; see the type writer for the parts of a transaction. The schema is in the directory migrations,
+// that part; see the type writer for the parts of a transaction. The directory migrations creates the schema,
 // and package backup copies and restores a data directory.
 //
 // [Store] itself opens, checks and closes the database:
