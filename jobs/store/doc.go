@@ -57,6 +57,7 @@
 //	core_readers.go            the pool of read-only connections
 //	core_query.go              reads on the read-only connections
 //	core_row.go                the columns of the table jobs
+//	core_states.go             names the states and partial indexes for SQL
 //	core_counts.go             the counters of jobs by state
 //	core_cursor.go             encodes the cursors that clients get
 //	core_disk.go               free space and the size limit
