@@ -6,7 +6,7 @@
 -- OVERVIEW
 --
 -- Every job is a row of the table jobs. A hash job (kind IS NULL) iterates SHA-512, and needs no other row.
--- A program job runs a command, and also has a row in tasks, with the same n.
+-- A program job runs a command, and also has a row in tasks, with the same n, unless it was purged.
 --
 --            hash job                                program job
 --   state    jobs.rank; its progress is in           jobs.rank; tasks.phase says whether an open job
@@ -57,7 +57,8 @@
 --
 -- Times are Unix microseconds. A column with CHECK (... IN (0, 1)) is a boolean. A job's ID has 16 bytes, as has that
 -- of a boot (a start of a node). An owner is the client that submitted a job; a job has none if an operator submitted
--- it, or if the node has no authentication. There are no foreign keys.
+-- it, or if the node has no authentication. There are no foreign keys. No migration creates the indexes that are
+-- marked as on demand: the running node does.
 
 
 -- JOBS ----------------------------------------------------------------------------------------------------------------
@@ -173,7 +174,7 @@ CREATE TABLE tasks (
   -- The scheduling state (`jobs.Phase`). Phases 4 and 5 are not sent; each node derives them.
   --   0 ready      a worker may lease the job
   --   1 leased     until due
-  --   2 paused     until due, by a retry delay or a snooze; unrelated to pausing a kind
+  --   2 paused     until due, by a retry delay or because its worker asked to wait; unrelated to a paused kind
   --   3 over       the job has ended, and jobs.rank says how
   --   4 scheduled  until due, the job's earliest start
   --   5 held       waits for another job of its group
@@ -389,7 +390,7 @@ CREATE INDEX tallies_rank ON tallies (rank, kind, owner, error);
 --   lseq_high           a lower bound for the highest lseq assigned, so that a deleted row's number is not reused
 --   rseq_high           the same for rseq
 --   rseq_gone           the highest rseq that retention has deleted; a client with an older cursor has missed results
---   gc_floor            the retention floor: ended jobs from before this time are deleted
+--   gc_floor            the retention floor: ended jobs from before this time (see jobs.gc_after) are deleted
 --   gc_promise          this node will create no job from before this time, so the floor may rise to it
 --   scrub               1 while unused space in the file may still hold data of a purged job
 --   peer_protocol       the protocol version that the peer supports
@@ -403,7 +404,7 @@ CREATE INDEX tallies_rank ON tallies (rank, kind, owner, error);
 --   fair KIND           every ready job of this fair kind has its tasks.lane
 --   starts:KIND         the recent starts of a kind with a rate limit, as JSON (`SavedStarts`)
 --   launch [OWNER,RUN]  the program, stdin and directory of a run (`jobs.Launch`)
---   segment NAME        at the private node, how far a segment of a local run's journal is imported
+--   segment NAME        only at the node that lists a user's local runs: how far it has imported a journal
 --   peer_schedules, peer_contents, has_schedules
 --                       flags of schema 8 and earlier, read only if peer_protocol or needed_protocol is absent
 CREATE TABLE meta (
