@@ -105,7 +105,8 @@ func (b *bill) restore(s *savedBill) {
 	}
 }
 
-// billedUntil returns the time up to which the machine is taken to have run.
+// billedUntil returns the time up to which the machine is taken to have run. An instance that ended while neither
+// node was up counts only until it was last seen.
 func (m *machine) billedUntil(now time.Time) time.Time {
 	switch {
 	case m.isDead():
@@ -169,7 +170,8 @@ func (s *Scheduler) spentToday(now time.Time) (sum float64, isUnpriced bool) {
 	return max(sum, carried), isUnpriced
 }
 
-// updateBill bills the unlisted workers unless the list is complete, and renews the checkpoint.
+// updateBill bills the unlisted workers unless the list is complete, and renews the checkpoint. A worker counts
+// as long as it reports to either node. If this node never saw its instance, it assumes the price of the first type.
 func (s *Scheduler) updateBill(now time.Time, isComplete bool) {
 	b := &s.bill
 	spent, _ := s.spentToday(now)

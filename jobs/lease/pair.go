@@ -9,6 +9,7 @@ import (
 
 // The two tables of a pair grant in one order. Each knows the heads of the other's queues. GrantOrWant
 // names the peer's jobs that come first, and the peer's TakeWanted selects them for a transfer.
+// The order may be off by the jobs of one grant, or by the slack plus the difference between the nodes' clocks.
 
 const (
 	// slack is how much earlier the virtual deadline of the peer's job must be to justify a transfer.

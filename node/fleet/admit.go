@@ -70,6 +70,8 @@ func (a *admission) checkShutdownBehavior(ctx context.Context, id string) error 
 	yes, err := a.terminatesOnShutdown(ctx, id)
 	switch {
 	case errors.Is(err, awscloud.ErrAttributeDenied):
+		// Only this check is skipped. If the instance stops instead, its volume keeps its data and is billed until a
+		// node or teardown terminates it.
 		a.log.Warn("instance admitted without checking that it terminates on shutdown; "+
 			"allow ec2:DescribeInstanceAttribute in the nodes' IAM role", "instance", id, "err", err)
 	case err != nil:
