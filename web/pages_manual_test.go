@@ -90,7 +90,7 @@ func TestManual_keepsReleasedAddresses(t *testing.T) {
 	}
 }
 
-// Released alerts, messages and dashboards refer to these headings. An empty list stands for the page itself.
+// Released alerts, messages, dashboards and manuals refer to these headings. An empty list stands for the page itself.
 func TestManual_keepsReleasedAnchors(t *testing.T) {
 	const alerts = `backupold blobslost certificateends clocksdiffer commitsslow diskfillsup fleetatmax fleetidle
 		fleetpaused historyoutgrowsdisk internalerrors jobsfail kindunserved launchesrefused leaseslost nodata nodedown
@@ -102,6 +102,10 @@ func TestManual_keepsReleasedAnchors(t *testing.T) {
 		"dashboard":  {"the-page-of-a-job"},
 		"operations": {"upgrade-a-pair"},
 		"protocol":   {},
+		"upgrading": {
+			"before-you-upgrade", "upgrade-a-pair", "what-needs-both-nodes", "upgrade-on-aws", "roll-back",
+			"roll-back-on-aws", "releases", "upgrade-from-before-080", "roll-back-to-before-080",
+		},
 	}
 	for name := range strings.FieldsSeq(alerts) {
 		released["alerts"] = append(released["alerts"], "workmanager"+name)

@@ -108,7 +108,8 @@ func (f *Files) prepare() error {
 }
 
 // loadShard indexes the files of shard i. The previous process may have died between a rename and the
-// directory sync, so the shard is synced before its files are used.
+// directory sync, so the shard is synced before its files are used. Every start lists all files, and so takes
+// longer as they grow in number.
 func (f *Files) loadShard(i int) error {
 	dir, err := os.Open(f.shards[i].path)
 	if errors.Is(err, fs.ErrNotExist) {
