@@ -20,7 +20,7 @@ import (
 const (
 	wrongRegion    = "An error occurred (ValidationException) when calling the CreateOAuth2Token operation: The provided authorization grant is invalid, expired, revoked, or malformed"
 	expiredToken   = "An error occurred (AccessDeniedException) when calling the CreateOAuth2Token operation: The refresh token has expired."
-	expiredSession = "Your session has expired or credentials have changed. Please reauthenticate using 'aws login'."
+	expiredSession = "Your session has expired. Please reauthenticate using 'aws login'."
 	renewalDenied  = "Unable to create or refresh login credentials due to insufficient permissions. You may be missing permission for the 'signin:CreateOAuth2Token' action."
 )
 
@@ -38,7 +38,7 @@ if [ ! -f "$0.ended" ]; then
 	if [ -s "$0.renewed" ]; then : >"$0.renewed"; exec "$NEXT_AWS" "$@"; fi
 fi
 case "$*" in *--page-size*) echo page-before-the-renewal ;; esac
-printf '\n%s\n' "$REFUSAL" >&2
+printf '\naws: [ERROR]: %s\n' "$REFUSAL" >&2
 exit 254
 `
 
