@@ -148,3 +148,21 @@ class Silent(unittest.TestCase):
                 submitted.result()
 
             request.assert_not_called()
+
+    def test_slow_node_is_tried_again_if_the_other_refuses(self) -> None:
+        for state in "drops SYNs", "reused":
+            with self.connected(state) as (relay, client):
+
+                def refuse(*_: object, relay: Relay = relay) -> object:
+                    relay.start()
+                    return workmanager._Failure(workmanager.Error("the disk is full", 507))
+
+                with (
+                    mock.patch.object(workmanager, "_RESPONSE_TIMEOUT", 60),
+                    mock.patch.object(workmanager, "_PROBE_TIMEOUT", 60),
+                    mock.patch.object(client._nodes[1], "request", side_effect=refuse) as request,
+                ):
+                    job = client.submit(self.kind)
+
+                request.assert_called_once()
+                self.assertEqual(job["kind"], self.kind)

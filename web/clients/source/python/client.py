@@ -604,10 +604,15 @@ class Client:
             epoch = reachability.epoch
             failures: list[_Failure] = []
             first = self._nodes.index(self._preferred)
-            for node in self._nodes[first:] + self._nodes[:first]:
+            nodes = [*self._nodes[first:], *self._nodes[:first]]
+            while nodes:
+                node = nodes.pop(0)
                 result = request.tried.pop(node, None) or self._try_node(node, request, timeout)
                 if isinstance(result, _Failure):
                     failures.append(result)
+                    if result.is_abandoned:  # the node may only be slow, and the others may refuse
+                        request.may_probe = False
+                        nodes.append(node)
                     continue
                 reachability.record_success(epoch, node.url)
                 if failures and node is not self._preferred:
@@ -624,7 +629,7 @@ class Client:
             timeout = min(timeout * 2, 60)  # the nodes may be slow rather than frozen
 
     def _try_node(self, node: _Node, request: _Request, timeout: float) -> Any:
-        probe = partial(self._probe_nodes, node) if len(self._nodes) > 1 else None
+        probe = partial(self._probe_nodes, node) if request.may_probe and len(self._nodes) > 1 else None
         return node.request(request, self._authorization(), timeout, probe)
 
     def _probe_nodes(self, node: _Node, stall: _Stall) -> None:

@@ -36,6 +36,10 @@ class _Stall:
 _Probe = Callable[[_Stall], None]
 
 
+class _Abandoned(http.client.HTTPException):
+    """A probe has ended an operation before its timeout."""
+
+
 class _Watch:
     """Runs blocking operations on a socket. Each may take timeout seconds beyond wait, the length of a long poll."""
 
@@ -67,7 +71,7 @@ class _Watch:
                 result = resume() if resume else operation(*args)
                 break
             if stall.is_hung and self._may_abandon:
-                raise http.client.HTTPException("no response, while another node responds")
+                raise _Abandoned("no response, while another node responds")
             if time.monotonic() > started + self._timeout:
                 raise socket.timeout("timed out")
 

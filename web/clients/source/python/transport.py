@@ -21,7 +21,7 @@ from urllib.parse import urlencode, urlsplit
 
 from .encoding import _duration, _given
 from .errors import Error, Unavailable, log
-from .hangs import _Probe, _Watch
+from .hangs import _Abandoned, _Probe, _Watch
 
 # Times are in seconds.
 _RESPONSE_TIMEOUT = 5.0  # a node that is silent for this long, beyond a long poll, counts as frozen
@@ -55,6 +55,8 @@ class _Request:
     """Set by the response to a submit."""
     has_keys: bool = False
     """Whether each job of a batch has an idempotency key."""
+    may_probe: bool = True
+    """False once the request was abandoned at a node. Further tries wait for their timeouts."""
 
     def may_abandon(self) -> bool:
         """Report whether it costs nothing if a node that seemed hung serves the request after all."""
@@ -75,6 +77,7 @@ class _Failure:
 
     error: Error
     retry_after: float = 0
+    is_abandoned: bool = False
 
 
 def _combine(failures: list[_Failure]) -> Error:
@@ -224,7 +227,7 @@ class _Node:
         except ssl.SSLCertVerificationError as error:
             return _Failure(Error(f"{self.url}: {error.verify_message}; check the address and WORKMANAGER_CA"))
         except (OSError, http.client.HTTPException) as error:
-            return _Failure(Unavailable(f"{self.url}: {error}"))
+            return _Failure(Unavailable(f"{self.url}: {error}"), is_abandoned=isinstance(error, _Abandoned))
         if response.getheader("Connection") == "close":
             self.close()  # the node may be full; through a TCP balancer, only a new connection can reach its peer
         if warning := response.getheader("Workmanager-Warning"):
