@@ -7,6 +7,7 @@ import multiprocessing
 import os
 import signal
 import socket
+import ssl
 import sys
 import threading
 import unittest
@@ -166,3 +167,10 @@ class Silent(unittest.TestCase):
 
                 request.assert_called_once()
                 self.assertEqual(job["kind"], self.kind)
+
+    def test_read_resumes_after_a_tls_timeout_of_eventlet(self) -> None:
+        timeout = ssl.SSLError("timed out")
+        read = mock.Mock(side_effect=[timeout, timeout, 7])
+        watch = workmanager._Watch(lambda _: None, 60)
+        with socket.socket() as sock, mock.patch.object(workmanager, "_PROBE_AFTER", 0):
+            self.assertEqual(watch.run(sock, read), 7)

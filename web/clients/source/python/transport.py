@@ -10,7 +10,6 @@ import json
 import math
 import os
 import re
-import socket
 import ssl
 import threading
 import time
@@ -21,7 +20,7 @@ from urllib.parse import urlencode, urlsplit
 
 from .encoding import _duration, _given
 from .errors import Error, Unavailable, log
-from .hangs import _Abandoned, _Probe, _Watch
+from .hangs import _Abandoned, _is_timeout, _Probe, _Watch
 
 # Times are in seconds.
 _RESPONSE_TIMEOUT = 5.0  # a node that is silent for this long, beyond a long poll, counts as frozen
@@ -210,7 +209,7 @@ class _Node:
         try:
             self._get_health(timeout)
         except (OSError, http.client.HTTPException) as error:
-            return isinstance(error, socket.timeout)
+            return _is_timeout(error)
         return False
 
     def _get_health(self, timeout: float) -> int:
