@@ -8,23 +8,22 @@ import os
 import signal
 import socket
 import ssl
-import sys
 import threading
 import unittest
 import uuid
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from typing import Any
 from unittest import mock
 from urllib.parse import urlsplit
 
 import support
 import workmanager
-import workmanager_celery  # noqa: F401  # without cached bytecode, the import would take half of each try
 
 NODE = urlsplit(os.environ["WORKMANAGER_NODE"])
 FORK = multiprocessing.get_context("fork")
-TRIES = 20  # for a busy machine; a client that waits for its timeout fails them all
+PATIENCE = 60  # seconds
 
 app = support.make_app("test_silent", result_backend=None)
 
@@ -62,30 +61,33 @@ class Relay:
                 target.sendall(data)
 
 
-class Alarm(Exception):
-    """Like the timeout of Airflow 2.4."""
+@contextlib.contextmanager
+def without_timeouts() -> Iterator[None]:
+    """Let only a probe get a client past a silent node, however busy the machine is."""
+    request = workmanager._Node.request
+
+    def wait_long(node: Any, sent: Any, authorization: Any, _timeout: float, *rest: Any) -> Any:
+        return request(node, sent, authorization, 10 * PATIENCE, *rest)
+
+    with (
+        mock.patch.object(workmanager._Node, "request", wait_long),
+        mock.patch.object(workmanager, "_RESPONSE_TIMEOUT", 10 * PATIENCE),
+        mock.patch.object(workmanager, "_PROBE_TIMEOUT", PATIENCE, create=True),
+    ):
+        yield
 
 
-def ends_within_a_second(send: Callable[[], object], alarm: type[BaseException]) -> bool:
+def call_with_alarm(send: Callable[[], object]) -> None:
     def interrupt(*_: object) -> None:
-        raise alarm
+        raise SystemExit("the send still waits for the silent node")
 
     signal.signal(signal.SIGALRM, interrupt)
-    with contextlib.suppress(alarm):
-        try:
-            signal.alarm(1)
+    signal.alarm(PATIENCE)
+    try:
+        with without_timeouts():
             send()
-        finally:
-            signal.alarm(0)
-        return True
-    return False
-
-
-def ends_in_a_new_process(send: Callable[[], object]) -> bool:
-    child = FORK.Process(target=lambda: sys.exit(not ends_within_a_second(send, Alarm)))
-    child.start()
-    child.join()
-    return child.exitcode == 0
+    finally:
+        signal.alarm(0)
 
 
 class Silent(unittest.TestCase):
@@ -105,17 +107,22 @@ class Silent(unittest.TestCase):
                 relay.flowing.clear()
             yield relay, client
 
+    def test_probe_ends_well_within_a_second(self) -> None:
+        self.assertLessEqual(workmanager._PROBE_AFTER + workmanager._PROBE_GRACE, 0.6)
+
     def test_task_of_a_new_process_reaches_the_second_node(self) -> None:
         send = partial(app.send_task, "nothing", queue=self.kind)
         for state in "drops SYNs", "accepts":
             with self.connected(state) as (relay, _), mock.patch.dict(os.environ, WORKMANAGER_NODE=relay.nodes):
-                self.assertTrue(any(ends_in_a_new_process(send) for _ in range(TRIES)))
+                child = FORK.Process(target=call_with_alarm, args=(send,))
+                child.start()
+                child.join()
+                self.assertEqual(child.exitcode, 0)
 
     def test_submit_reaches_the_second_node(self) -> None:
         for state, size in ("drops SYNs", 1), ("accepts", 1), ("reused", 1), ("reused", 1 << 20):
             with self.connected(state) as (_, client):
-                send = partial(client.submit, self.kind, bytes(size))
-                self.assertTrue(any(ends_within_a_second(send, KeyboardInterrupt) for _ in range(TRIES)))
+                call_with_alarm(partial(client.submit, self.kind, bytes(size)))
 
     def test_slow_node_keeps_its_request(self) -> None:
         for state, size in ("drops SYNs", 1), ("accepts", 1), ("reused", 1), ("reused", (1 << 20) - 1):
