@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -290,7 +291,7 @@ func (w *world) lease(n *node) {
 		return
 	}
 	if from := n.eng.MayTakeOver(); from != "" {
-		taken, err := n.rows.TakeOverJobs(ctx, w.pickOpenJobs(n), from)
+		taken, err := n.rows.TakeOverJobs(ctx, n.firstOpenJobs(from, 1+w.rng.IntN(2)), from)
 		if err != nil {
 			w.violate("I12", nil, "%v: %v", n, err)
 		}
@@ -301,19 +302,33 @@ func (w *world) lease(n *node) {
 	if !peer.up || w.link != [2]bool{true, true} {
 		return
 	}
-	moved, err := peer.rows.GiveAway(ctx, w.pickOpenJobs(peer), n.name)
+	var ids []jobs.ID
+	for range 3 {
+		if j := w.pickJob(peer, true); j != nil && !slices.Contains(ids, j.id) {
+			ids = append(ids, j.id)
+		}
+	}
+	moved, err := peer.rows.GiveAway(ctx, ids, n.name)
 	if err != nil {
 		w.violate("I12", nil, "%v: %v", peer, err)
 	}
 	w.stats.Stolen += len(moved)
 }
 
-// pickOpenJobs returns a few jobs that are open at n. Replication must work whichever jobs a real node would move.
-func (w *world) pickOpenJobs(n *node) (ids []jobs.ID) {
-	for range 3 {
-		if j := w.pickJob(n, true); j != nil && !slices.Contains(ids, j.id) {
-			ids = append(ids, j.id)
+// firstOpenJobs returns up to limit open jobs of a home, by priority and then by age.
+func (n *node) firstOpenJobs(home string, limit int) (ids []jobs.ID) {
+	var open []*jobs.Job
+	for i := range n.shadow {
+		if row := &n.shadow[i]; row.exists && !row.job.Ended() && row.job.Home == home {
+			open = append(open, &row.job)
 		}
+	}
+	slices.SortStableFunc(open, func(a, b *jobs.Job) int {
+		return cmp.Or(cmp.Compare(b.Priority, a.Priority), a.CreatedAt.Compare(b.CreatedAt))
+	})
+
+	for _, j := range open[:min(limit, len(open))] {
+		ids = append(ids, j.ID)
 	}
 	return ids
 }
