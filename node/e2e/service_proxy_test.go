@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/chromedp/cdproto/page"
+	"github.com/chromedp/cdproto/storage"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
@@ -110,6 +111,50 @@ func TestDashboard_worksBehindProxy(t *testing.T) {
 	b.until(20*time.Second, "#job", id, "completed")
 	b.leave(chromedp.Click("#logout"))
 	b.until(20*time.Second, "#main", "Log in")
+}
+
+// slowLogout is a transport that holds the response to a logout until the page's request for
+// the status has been refused twice. By then the page has acted on the first refusal.
+type slowLogout struct {
+	next     http.RoundTripper
+	refusals atomic.Int64
+	release  chan struct{}
+}
+
+func (s *slowLogout) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := s.next.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+
+	if r.URL.Path == "/v1/status" && resp.StatusCode == http.StatusUnauthorized && s.refusals.Add(1) == 2 {
+		close(s.release)
+	}
+	if r.URL.Path == "/logout" {
+		select {
+		case <-s.release:
+		case <-r.Context().Done():
+		}
+	}
+	return resp, nil
+}
+
+// The node refuses the page's requests as soon as it has the logout. Its response must still
+// arrive, because it deletes the cookie, which the peer would accept.
+func TestDashboard_refusedRequestDoesNotInterruptLogout(t *testing.T) {
+	m := newTeam(t)
+	p := proxy(t, m.url, &slowLogout{next: m.node.HTTP.Transport, release: make(chan struct{})})
+	m.do(chromedp.Navigate(p.URL + "/queue/#/jobs"))
+	m.login("mara")
+
+	m.leave(chromedp.Click("#logout"))
+
+	if got, want := ask[string](m.tab, `location.href`), p.URL+"/queue/login"; got != want {
+		t.Errorf("page after the logout: got %s, want %s", got, want)
+	}
+	if jar, err := chromedp.CallBrowser(m.ctx, storage.GetCookies, storage.GetCookiesParams{}); err != nil || len(jar.Cookies) != 0 {
+		t.Errorf("cookies: got %d, %v; want none", len(jar.Cookies), err)
+	}
 }
 
 // A browser shares six connections per node among its tabs, so a tab that was never visible must

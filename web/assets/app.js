@@ -76,7 +76,7 @@ function Top() {
     <${Search} />
     <${Age} />
     <${Theme} />
-    ${state.you.tokens ? html`<form method="post" action="logout"><button type="submit" id="logout" class="quiet" title=${`${state.you.name}, ${state.you.role}`}>Log out</button></form>` : null}
+    ${state.you.tokens ? html`<form method="post" action="logout" onSubmit=${() => { state.isLoggingOut = true; }}><button type="submit" id="logout" class="quiet" title=${`${state.you.name}, ${state.you.role}`}>Log out</button></form>` : null}
   </header>`;
 }
 

@@ -28,6 +28,7 @@ export const state = {
   seenAt: 0, // arrival of status, in milliseconds of performance.now
   isLost: false, // the stream broke after status arrived
   you: { role: "client", tokens: false },
+  isLoggingOut: false, // the browser awaits the response to a logout
   jobs: new Map(), // the latest Job for each watched id; null if not found
   mine: Array.isArray(kept) ? kept.filter((id) => typeof id === "string" && idPattern.test(id)).slice(0, maxMine) : [],
   page: "", // the id of the displayed job, "" on other pages
@@ -162,6 +163,9 @@ document.addEventListener("visibilitychange", () => {
   changed();
 });
 
+// The Back button may restore the page as it was during a logout.
+addEventListener("pageshow", () => { state.isLoggingOut = false; });
+
 // ---- calls --------------------------------------------------------------
 
 /** Calls the API and returns its JSON. */
@@ -176,8 +180,8 @@ export async function request(path, options) {
   const r = await fetch(path, options).catch(() => { throw new Error("The node did not answer."); });
   if (r.ok) return r;
   const answer = await r.json().catch(() => null);
-  // The login page returns to this page after the next login.
-  if (r.status === 401) location.assign("login?over" + location.hash);
+  // The login page returns to this page after the next login. Going there would cancel a logout, which deletes the cookie.
+  if (r.status === 401 && !state.isLoggingOut) location.assign("login?over" + location.hash);
   throw new Error(answer?.detail ?? `The node answered ${r.status}.`);
 }
 
