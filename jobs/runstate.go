@@ -131,6 +131,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 	if j.needsHeaders() {
 		t.Headers = b.Headers
 	}
+
 	t.Input, t.Output, t.OutputType = EmptyContent, EmptyContent, b.OutputType
 	if b.Input > 0 && len(b.inputs) > 0 {
 		t.Input = b.inputs[0]
@@ -138,16 +139,19 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 	if j.Rank == Completed {
 		t.Output = Content{Sum: j.Result, Size: b.Output}
 	}
+
 	var kept time.Time // when the stored input and output expire
 	if t.Phase == Over {
 		kept = t.Due
 	}
+
 	have, r := t.runState(now), &b.Run
 	isOtherState := have.compare(r) != 0
 	if isOtherState || r.tracksClearing() {
 		t.Started, t.Released = r.Started, r.Released
 		t.Cleared = max(r.StartsFrom-1, 0)
 	}
+
 	if isOtherState {
 		isSameLease := r.Attempt == t.Attempt && r.Worker == t.Worker && r.Phase == Leased
 		if !isSameLease && j.Rank != Completed { // both nodes may have leased the job
@@ -164,6 +168,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		for _, tag := range r.VoidTickets {
 			t = t.VoidTicket(tag)
 		}
+
 		switch r.Phase {
 		case Leased:
 			t.Due = now.Add(r.Left + replicationGrace)
@@ -178,6 +183,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 			t.Period = max(t.Period, t.Due.Sub(now))
 		}
 	}
+
 	switch {
 	case j.Ended():
 		t.Phase, t.Due, t.Worker, t.Since, t.Done = Over, kept, "", time.Time{}, 0

@@ -69,12 +69,15 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 		co.mon.count.badFrames.Add(1)
 		return err
 	}
+
 	co.mu.Lock()
 	co.state.committing = true
 	co.feedReader.startedAt = co.now() // under mu, so that notePause sees the commit if a pause follows
 	co.mu.Unlock()
+
 	_, current := co.store.Reading().Take(c) // a late chunk may be outdated
 	changed, err := co.store.Receive(ctx, c)
+
 	co.mu.Lock()
 	co.notePause()
 	now := co.now() // under mu, so that feedReader.notBefore is never later
@@ -83,6 +86,7 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 	if current || err != nil {
 		co.feedReader.record(now, req.Now, &c, err, co.peer.load.IsBehind || co.peer.load.IsStale, co.state.peerCursor.Refilling())
 	}
+
 	if err == nil {
 		co.effects.ack(req.EffectsTo)
 		if current {
@@ -110,6 +114,7 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 	}
 	co.refreshNodeState(now)
 	co.mu.Unlock()
+
 	if err != nil {
 		return fmt.Errorf("%w of node %s: %w", errNotStored, h.Node, err)
 	}

@@ -431,8 +431,10 @@ func (c *Cloud) Permissions(ctx context.Context, r ec2.Request) []Permission {
 		}
 		out = append(out, Permission{Action: action, Err: err, Denied: denied, Kind: kind, Note: note})
 	}
+
 	have, err := c.Instances(ctx)
 	add("ec2:DescribeInstances", err, fmt.Sprintf("%d instances of this cluster are listed", len(have)))
+
 	err = c.dryRunLaunch(ctx, r)
 	launch := "ec2:RunInstances"
 	if c.cfg.Profile != "" {
@@ -446,6 +448,7 @@ func (c *Cloud) Permissions(ctx context.Context, r ec2.Request) []Permission {
 			p.Kind = ec2.NoSpot
 		}
 	}
+
 	for _, i := range have {
 		if i.State.Dead() {
 			continue
@@ -456,6 +459,7 @@ func (c *Cloud) Permissions(ctx context.Context, r ec2.Request) []Permission {
 		add("ec2:DescribeInstanceAttribute", err, "of "+i.ID)
 		break
 	}
+
 	if r.Spot {
 		_, err := c.SpotPrices(ctx, []string{r.Type}, []ec2.Subnet{{ID: r.Subnet, Zone: r.Zone}})
 		add("ec2:DescribeSpotPriceHistory", err, "of "+r.Type)

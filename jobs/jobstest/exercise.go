@@ -148,17 +148,20 @@ func testUnknownFields(w *fixture) {
 	if changed := w.b.applyChunk(c); len(changed) != 2 || string(changed[0].Ext) != string(ext) || changed[0].Via != w.a.Boot() {
 		w.t.Errorf("%+v changed, want two rows with what the newer release wrote", changed)
 	}
+
 	head := w.b.Head()
 	c.From = w.b.Reading().Cursor
 	if changed := w.b.applyChunk(c); len(changed) != 0 || w.b.Head() != head {
 		w.t.Errorf("%+v changed the second time", changed)
 	}
+
 	for _, id := range []jobs.ID{newer.Job.ID, fresh.Job.ID} {
 		w.b.record(id, checkpoint(2))
 		if r := w.b.row(id); string(r.Ext) != string(ext) {
 			w.t.Errorf("a change here lost what the newer release wrote: %+v", r)
 		}
 	}
+
 	_, err := w.b.TakeOverJobs(ctx, []jobs.ID{newer.Job.ID, fresh.Job.ID}, "a")
 	w.b.must(err)
 	w.b.must(w.b.Raise(ctx, w.now.Add(time.Hour)))
@@ -172,6 +175,7 @@ func testUnknownFields(w *fixture) {
 		}
 	}
 	w.checkEqual()
+
 	older := w.a.row(newer.Job.ID) // merging a version that lacks the unknown fields must not erase them
 	older.Ext, older.Job.Attempts = nil, 77
 	c = w.b.readChunk(w.a, 10)
@@ -179,6 +183,7 @@ func testUnknownFields(w *fixture) {
 	if changed := w.b.applyChunk(c); len(changed) != 1 || string(changed[0].Ext) != string(ext) || changed[0].Via != (jobs.ID{}) {
 		w.t.Errorf("%+v changed, want the fields kept and the row sent back", changed)
 	}
+
 	w.b.record(newer.Job.ID, purge)
 	if r := w.b.row(newer.Job.ID); len(r.Ext) != 0 {
 		w.t.Errorf("a purge left %+v", r)

@@ -114,6 +114,7 @@ func (d *driver) step(damage bool) {
 	if d.rng.IntN(60) == 0 {
 		d.now = d.now.Add(retention / 3)
 	}
+
 	switch k := d.rng.IntN(100); {
 	case k < 22:
 		d.enqueue(n)

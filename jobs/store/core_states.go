@@ -1,7 +1,7 @@
 package store
 
 // This file names the numbered states for SQL. A parameter cannot stand for them: SQLite picks a partial
-// index when it prepares a query, by comparing the query's conditions with those of the index.
+// index when it prepares a query, by comparing the query's conditions with the index's conditions.
 //
 // Where a constant would cut a query into pieces, the query has the number and its name in a comment, as
 // in "rank = 0 /* open */" or "rank > 0 /* not open */". TestStates_areNamedInSQL checks both forms.

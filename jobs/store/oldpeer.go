@@ -98,10 +98,12 @@ func (w *pullWriter) consume(owner string, left int, hash []byte, homes []string
 		}
 		left -= before
 	}
+
 	want := min(left, consumeBatchSize)
 	if got, _, err = w.oldest(owner, want, homes, func(id jobs.ID) bool { return !w.holds.Held(id) }); err != nil {
 		return nil, false, err
 	}
+
 	ids := make([]byte, 0, 16*len(got))
 	for _, r := range got {
 		if _, _, _, err := w.jobs.change(r.ID, w.pull); err != nil {
@@ -109,6 +111,7 @@ func (w *pullWriter) consume(owner string, left int, hash []byte, homes []string
 		}
 		ids = append(ids, r.ID[:]...)
 	}
+
 	whole = len(got) < want || want == left
 	if hash != nil {
 		if _, err := w.db.conn.ExecContext(ctx, appendPullSQL, hash, micros(w.opt.Now()), whole, ids); err != nil {

@@ -65,6 +65,7 @@ func (a *admission) checkShutdownBehavior(ctx context.Context, id string) error 
 	if known {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
 	defer cancel()
 	yes, err := a.terminatesOnShutdown(ctx, id)
@@ -81,6 +82,7 @@ func (a *admission) checkShutdownBehavior(ctx context.Context, id string) error 
 		a.log.Error("instance rejected: powering it off would only stop it, and a stopped instance still costs money; its shutdown behaviour was changed", "instance", id)
 		return jobs.Errorf(jobs.CodeForbidden, "instance %s would be stopped, not terminated, when it powers off: its shutdown behaviour must be terminate", id)
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.admitted) >= maxAdmitted || a.admitted == nil {

@@ -386,6 +386,7 @@ func fleetStatus(f ec2.Fleet) api.FleetStatus {
 		DrainSeconds: f.DrainTime.Seconds(), BootSeconds: f.Boot.Seconds(), SpentToday: f.Spent, SpentUnknown: f.Unpriced, Launched: f.Launched, Refused: f.Refused, SeenAt: api.Instant(f.SeenAt),
 		LaunchBlocked: f.Blocked, SpotRefusal: f.SpotRefusal, Instances: []api.Instance{},
 	}
+
 	if len(f.Kinds)+len(f.Failures) > 0 {
 		st.Programs = &api.FleetPrograms{Kinds: []api.FleetKind{}, MachineSeconds: f.MachineSeconds, Dollars: priceOrNil(f.Cost), Failures: versionFailures(f.Failures)}
 	}
@@ -394,6 +395,7 @@ func fleetStatus(f ec2.Fleet) api.FleetStatus {
 			Kind: k.Kind, Queued: k.Queued, Running: k.Running, RunSeconds: k.Run.Seconds(), Measured: k.Measured, Unfit: k.Unfit, Why: k.Why,
 		})
 	}
+
 	sum, known := 0.0, true      // the hourly price of the fleet, and whether every instance has a known price
 	totalPrice, rate := 0.0, 0.0 // sums over the workers with a known price and rate
 	for _, m := range f.Machines {
@@ -415,6 +417,7 @@ func fleetStatus(f ec2.Fleet) api.FleetStatus {
 		}
 		st.Instances = append(st.Instances, i)
 	}
+
 	if known {
 		st.PricePerHour = &sum
 	}

@@ -120,6 +120,7 @@ func (c *Cron) step(ctx context.Context) error {
 	if now.Before(c.startedAt) { // the clock was set back
 		c.startedAt = now
 	}
+
 	// Call MayLease and Reading before load. If this node has caught up with its peer by then, the table has all changes
 	// that were copied from the peer while catching up.
 	mayFire := pair.MayLease()
@@ -129,6 +130,7 @@ func (c *Cron) step(ctx context.Context) error {
 	if err != nil || !mayFire { // if this node is behind, the peer may have removed a schedule
 		return err
 	}
+
 	horizon := c.advanceHorizon(now, lag)
 	// Ignore the slots before oldest. Their jobs' rows may have expired, so they could fire a second time.
 	oldest := now.Add(-max(c.retention, cron.MinCatchUp))
@@ -141,6 +143,7 @@ func (c *Cron) step(ctx context.Context) error {
 		if isIdle || e.calendar == nil {
 			continue
 		}
+
 		e.checkedAt = horizon
 		e.isAwaitingCopy = false
 		e.dueAt = e.calendar.Next(horizon).At
@@ -151,6 +154,7 @@ func (c *Cron) step(ctx context.Context) error {
 			due = append(due, f)
 		}
 	}
+
 	c.fire(ctx, due, horizon)
 	return errors.Join(c.prune(ctx, table, horizon), c.backdate(ctx, table, now))
 }

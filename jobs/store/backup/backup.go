@@ -218,16 +218,19 @@ func readInfo(ctx context.Context, b *Info, db *sql.DB, check string) (err error
 			}
 		}
 	}
+
 	var verdict string
 	scan("PRAGMA "+check+"(1)", &verdict)
 	if err == nil && verdict != "ok" {
 		err = fmt.Errorf("%s: %s", check, verdict)
 	}
+
 	scan("PRAGMA user_version", &b.Schema)
 	scan("SELECT v FROM meta WHERE k = 'node'", &b.Node)
 	scan("SELECT count(*) FROM jobs", &b.Jobs) // includes the rows of schedules, programs, pauses and limits
 	scan("SELECT coalesce(sum(open), 0) FROM counts", &b.Open)
 	scan("SELECT coalesce(sum(completed), 0) FROM counts", &b.Results)
+
 	var contents, open, completed int64
 	scan("SELECT count(*) FROM sqlite_schema WHERE name = 'names'", &contents)
 	if contents > 0 { // earlier schemas have no program jobs
@@ -239,6 +242,7 @@ func readInfo(ctx context.Context, b *Info, db *sql.DB, check string) (err error
 		scan("SELECT coalesce(sum(failed + cancelled + completed), 0) FROM kinds WHERE kind IN (?, ?, ?, ?)", &b.Settings, reserved...)
 		b.Settings += b.OpenSettings
 	}
+
 	b.Open, b.Results, b.Lacking = b.Open+open, b.Results+completed, contents-b.Contents
 	return err
 }
