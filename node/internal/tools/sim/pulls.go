@@ -25,7 +25,7 @@ type pulls struct {
 type pullKey struct {
 	key         string
 	isAckedBoth bool
-	ids         []jobs.ID
+	results     []jobs.Result
 	at          [2]int64 // when the key was first used, by each node's clock; a repetition does not extend its retention
 	diskFaults  int      // the number of disk faults at the acknowledgment
 }
@@ -210,26 +210,43 @@ func (w *world) checkKey(n *node, k *pullKey, a *pull.Answer) {
 	for i, x := range w.nodes {
 		mayBeLost = mayBeLost || micros(x.floor) >= k.at[i] // retention drops a key that is older than the floor
 	}
-	ids := make([]jobs.ID, 0, len(a.Results))
-	for i := range a.Results {
-		ids = append(ids, a.Results[i].ID)
-	}
 	purged := func(j *job) bool { return w.nodes[0].shadow[j.i].job.Purged || w.nodes[1].shadow[j.i].job.Purged }
 	if k.isAckedBoth && !mayBeLost {
-		for _, id := range k.ids {
-			if j := w.job(id); !slices.Contains(ids, id) && !j.isDropped[0] && !j.isDropped[1] && !purged(j) {
+		for _, r := range k.results {
+			if j := w.job(r.ID); !hasResult(a.Results, r.ID) && !w.isResultDeleted(r) && !purged(j) {
 				w.violate("I19", j, "%v omits the result when %s is repeated: %+v", n, k.key, n.shadow[j.i])
 			}
 		}
-		for _, id := range ids {
-			if j := w.job(id); !slices.Contains(k.ids, id) && !purged(j) {
+		for _, r := range a.Results {
+			if j := w.job(r.ID); !hasResult(k.results, r.ID) && !purged(j) {
 				w.violate("I19", j, "%v adds the result when %s is repeated", n, k.key)
 			}
 		}
 	}
 	if a.Durability.Both && (!k.isAckedBoth || mayBeLost) {
-		k.isAckedBoth, k.ids, k.diskFaults = true, ids, w.totalDiskFaults()
+		k.isAckedBoth, k.results, k.diskFaults = true, slices.Clone(a.Results), w.totalDiskFaults()
 	}
+}
+
+func hasResult(results []jobs.Result, id jobs.ID) bool {
+	return slices.ContainsFunc(results, func(r jobs.Result) bool { return r.ID == id })
+}
+
+// isResultDeleted reports whether either node may have deleted r, although a pull's key still lists its job.
+func (w *world) isResultDeleted(r jobs.Result) bool {
+	j := w.job(r.ID)
+	for i, n := range w.nodes {
+		// Submitting a dropped job again clears isDropped, but does not restore its old result.
+		if j.isDropped[i] || j.isRecreated && r.DoneAt.Before(n.floor) {
+			return true
+		}
+
+		// If the nodes have accepted different inputs for the job, the merge discards one with its result.
+		if p := &n.shadow[j.i]; p.exists && (jobInput{p.job.V1, p.job.Iterations}).value() != r.Value {
+			return true
+		}
+	}
+	return false
 }
 
 // drainResults pulls until nothing is left, and checks that every result has reached a client.
