@@ -237,7 +237,8 @@ func (w *world) isResultDeleted(r jobs.Result) bool {
 	j := w.job(r.ID)
 	for i, n := range w.nodes {
 		// Submitting a dropped job again clears isDropped, but does not restore its old result.
-		if j.isDropped[i] || j.isRecreated && r.DoneAt.Before(n.floor) {
+		wasDropped := j.isRecreated && r.DoneAt.Before(n.floor)
+		if j.isDropped[i] || wasDropped {
 			return true
 		}
 
