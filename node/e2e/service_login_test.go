@@ -34,9 +34,9 @@ func TestDashboard_login(t *testing.T) {
 		b.leave(chromedp.SendKeys("#token", token), chromedp.KeyEvent(kb.Enter))
 	}
 	login("wm_nothing")
-	b.until(20*time.Second, "#login-error", "Invalid token")
+	b.until(20*time.Second, "#login-error:not([hidden])", "Invalid token")
 	login(made.Tokens["worker"])
-	b.until(20*time.Second, "#login-error", "a worker token")
+	b.until(20*time.Second, "#login-error:not([hidden])", "a worker token")
 
 	login(made.Tokens["client"])
 	b.until(20*time.Second, "#forecast-text", "Nothing queued")

@@ -81,7 +81,7 @@ func TestDashboard_worksBehindProxy(t *testing.T) {
 		b.leave(chromedp.SendKeys("#token", token), chromedp.KeyEvent(kb.Enter))
 	}
 	login("wm_nothing")
-	b.until(20*time.Second, "#login-error", "Invalid token")
+	b.until(20*time.Second, "#login-error:not([hidden])", "Invalid token")
 	login(made.Tokens["client"])
 	b.until(20*time.Second, "#main", "Job not found", "0193a2c4")
 	if at := ask[string](b, `location.href`); at != p.URL+"/queue/"+job {
@@ -106,7 +106,7 @@ func TestDashboard_worksBehindProxy(t *testing.T) {
 
 	// The login ends in another tab.
 	b.do(chromedp.Evaluate[chromedp.Void](`location.hash = "#/job/` + id + `"; void fetch("logout", { method: "POST" })`))
-	b.until(30*time.Second, "#login-over", "12 hours", "another tab")
+	b.until(30*time.Second, "#login-over:not([hidden])", "12 hours", "another tab")
 	login(made.Tokens["operator"])
 	b.until(20*time.Second, "#job", id, "completed")
 	b.leave(chromedp.Click("#logout"))

@@ -28,7 +28,7 @@ export const state = {
   seenAt: 0, // arrival of status, in milliseconds of performance.now
   isLost: false, // the stream broke after status arrived
   you: { role: "client", tokens: false },
-  isLoggingOut: false, // the browser awaits the response to a logout
+  isLoggingOut: false, // the user has submitted the logout form
   jobs: new Map(), // the latest Job for each watched id; null if not found
   mine: Array.isArray(kept) ? kept.filter((id) => typeof id === "string" && idPattern.test(id)).slice(0, maxMine) : [],
   page: "", // the id of the displayed job, "" on other pages
