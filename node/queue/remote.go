@@ -139,7 +139,9 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 		case j.Home == q.node:
 			index[report.ID], ours = i, append(ours, j)
 		case j.Home == dead:
-			index[report.ID], orphans = i, append(orphans, report.ID)
+			// Another takeover may commit first. Either way, finishRead uses the new row.
+			index[report.ID], ours = i, append(ours, j)
+			orphans = append(orphans, report.ID)
 		default:
 			peerJobs[i] = j
 		}
@@ -150,7 +152,6 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 			return nil, fmt.Errorf("take over jobs of worker %s: %w", w.Key(), err)
 		}
 		q.meter.takenOver.Add(int64(len(taken)))
-		ours = append(ours, taken...)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
