@@ -224,7 +224,9 @@ func (w *world) checkKey(n *node, k *pullKey, a *pull.Answer) {
 		}
 	}
 	if a.Durability.Both && (!k.isAckedBoth || mayBeLost) {
-		k.isAckedBoth, k.results, k.diskFaults = true, slices.Clone(a.Results), w.totalDiskFaults()
+		k.isAckedBoth = true
+		k.results = slices.Clone(a.Results)
+		k.diskFaults = w.totalDiskFaults()
 	}
 }
 
