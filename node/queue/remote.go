@@ -162,7 +162,10 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 		return peerJobs, nil
 	}
 	for i := range ours {
-		q.table.Adopt(q.now(), batch[index[ours[i].ID]].LeaseRef, w.Key(), ttlOf(w))
+		// A merge may have replaced the job's data since the read.
+		if q.table.SameWork(ours[i]) {
+			q.table.Adopt(q.now(), batch[index[ours[i].ID]].LeaseRef, w.Key(), ttlOf(w))
+		}
 	}
 	return peerJobs, nil
 }
