@@ -2,6 +2,7 @@ package node
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
@@ -19,7 +20,11 @@ func (s *testNode) resumesAt(id jobs.ID) uint64 {
 
 func TestRemote_eitherNodeAcceptsReports(t *testing.T) {
 	tier.Long(t)
-	d := newLoopbackPair(t, false, nil)
+	synctest.Test(t, testEitherNodeAcceptsReports)
+}
+
+func testEitherNodeAcceptsReports(t *testing.T) {
+	d := newNodePair(t, false, nil)
 	w := jobstest.Far("1")
 	ids := d.enqueue(d.a, 6, 1000, jobs.AckBoth)
 	var leases []jobs.Lease
@@ -53,18 +58,15 @@ func TestRemote_eitherNodeAcceptsReports(t *testing.T) {
 	}
 	d.until("the home goes on from there", func() bool { return d.a.resumesAt(ids[0]) == 500 })
 	d.until("the other node shows the job at far/1", func() bool {
-		// The worker reports to the home too: on a slow machine the lease has expired by now.
-		if v := jobstest.Says(t, d.a.queue, w, leases[0], jobs.ReportProgress, 500, jobs.Value{5}); v != jobs.Kept {
-			t.Fatalf("verdict %d at home, want kept", v)
-		}
 		v := d.view(d.b, ids[0])
 		return v.Worker == "far/1" && v.Leased
 	})
 	lost("a job that the home's worker has", d.b, jobstest.Far("2"), leases[0], 400)
-	if v := jobstest.Says(t, d.b.queue, jobstest.Far("2"), leases[0], jobs.ReportProgress, 600, jobs.Value{8}); v == jobs.Lost { // else the home answered late
-		if done := max(d.a.resumesAt(ids[0]), d.b.resumesAt(ids[0])); done != 500 {
-			t.Errorf("a worker that lost the job moved it to %d iterations, want the 500 of its holder", done)
-		}
+	if v := jobstest.Says(t, d.b.queue, jobstest.Far("2"), leases[0], jobs.ReportProgress, 600, jobs.Value{8}); v != jobs.Lost {
+		t.Errorf("verdict %d for a worker that lost the job, want lost", v)
+	}
+	if done := max(d.a.resumesAt(ids[0]), d.b.resumesAt(ids[0])); done != 500 {
+		t.Errorf("a worker that lost the job moved it to %d iterations, want the 500 of its holder", done)
 	}
 	if v := jobstest.Says(t, d.b.queue, w, leases[1], jobs.ReportValue, 1000, jobstest.Value(ids[1], 1000)); v != jobs.Kept {
 		t.Errorf("verdict %d on a value at the other node, want kept", v)

@@ -18,11 +18,9 @@ import (
 func TestPair_copyOfANodeIsExcluded(t *testing.T) {
 	tier.Long(t) // the quick tier tests the rules in package sync
 	for _, empty := range []bool{false, true} {
-		t.Run(map[bool]string{false: "copy", true: "namesake"}[empty], func(t *testing.T) {
-			t.Parallel()
-			d := newLoopbackPair(t, false, nil)
+		runOnPair(t, map[bool]string{false: "copy", true: "namesake"}[empty], false, func(t *testing.T, d *nodePair) {
 			old := d.enqueue(d.b, 1, 1<<40, jobs.AckDefault)[0]
-			twin := &testNode{t: t, cfg: d.b.cfg}
+			twin := &testNode{t: t, cfg: d.b.cfg, network: d.b.network}
 			twin.cfg.DataDir, twin.cfg.Listen, twin.cfg.Gossip = t.TempDir(), jobstest.ReserveAddr(t), jobstest.ReserveAddr(t)
 			if !empty {
 				d.until("b has noted where a is", func() bool { return d.b.store.Reading().API != "" })
