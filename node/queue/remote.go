@@ -117,6 +117,7 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 	var ours []jobs.Job
 	var orphans []jobs.ID
 	dead := q.pair.MayTakeOver() // the peer's name, if the peer is declared dead
+
 	r := q.beginRead()
 	defer q.cancelRead(r) // ends the read on the error paths too
 	for _, i := range unknown {
@@ -146,6 +147,7 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 			peerJobs[i] = j
 		}
 	}
+
 	if len(orphans) > 0 {
 		taken, err := q.store.JobTable.TakeOverJobs(ctx, orphans, dead)
 		if err != nil {
@@ -153,10 +155,12 @@ func (q *Queue) adoptLocal(ctx context.Context, w jobs.Worker, batch []jobs.Repo
 		}
 		q.meter.takenOver.Add(int64(len(taken)))
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	// The jobs may not be in the table yet.
 	q.wakeWorkers(q.finishRead(r, ours))
+
 	// The lease may have begun at a quarantined worker's progress.
 	if q.verifier.IsSweeping() {
 		return peerJobs, nil
