@@ -17,6 +17,8 @@ const (
 	BackgroundPace = time.Second / 2000
 	// maxBackgroundRows bounds the rows that background work selects at a time.
 	maxBackgroundRows = 20_000
+	// walBytesPerRow is a high estimate of what changing a row adds to the WAL. Even a deletion overwrites the row.
+	walBytesPerRow = 2 * (jobs.MaxActionBytes + jobs.MaxStderrBytes)
 )
 
 // changeInBackground passes row numbers to apply, a few per transaction, and returns the sum of its results. The caller
@@ -24,6 +26,7 @@ const (
 //
 // After each transaction, other writes get the writer for as long as it took. Work has fallen behind if it is
 // slower than BackgroundPace or than the new jobs, or if the disk is full. It then takes larger steps, without rest.
+// The free space limits each step; see makeRoom.
 func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(*writer, []int64) (int, error)) (int, error) {
 	start, insertedBefore := time.Now(), s.inserted.Load()
 	changed, maxRows := 0, bulkRows
@@ -40,10 +43,13 @@ func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(
 		if arrears <= BackgroundRows && rest > 0 {
 			_ = ctxtime.Sleep(ctx, rest)
 		}
+
+		size := min(max(arrears, BackgroundRows), maxRows, len(rows)-done)
+		size = s.makeRoom(ctx, size)
 		if err := ctx.Err(); err != nil {
 			return changed, err
 		}
-		size := min(max(arrears, BackgroundRows), maxRows, len(rows)-done)
+
 		var n int
 		var began time.Time
 		err := s.write(ctx, size, func(w *writer) (err error) {
@@ -59,9 +65,30 @@ func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(
 		if err != nil {
 			return changed, err
 		}
+
 		took = time.Since(began)
 		done += size
 		changed += n
 	}
 	return changed, nil
+}
+
+// makeRoom returns how many of n rows the next transaction may change, and at least one. If the disk has no room for a
+// normal step, makeRoom truncates the WAL, and pauses if a reader prevents that.
+//
+// A checkpoint may extend the database file by the size of the WAL, so that much space must stay free. Otherwise the
+// disk stays full: only a checkpoint frees the WAL, even of a transaction that was rolled back.
+func (s *core) makeRoom(ctx context.Context, n int) int {
+	space, err := s.disk.stat(s.dir)
+	if err != nil {
+		return n
+	}
+
+	fitting := int((space.Free - s.disk.walBytes()) / walBytesPerRow)
+	if fitting < BackgroundRows {
+		if isHeld := s.truncateWAL(ctx); isHeld {
+			_ = ctxtime.Sleep(ctx, truncateInterval) // each try blocks all writes, and a backup may take long
+		}
+	}
+	return min(max(fitting, 1), n)
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"workmanager/jobs/disk"
+	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 func TestChangeInBackground_restsUnlessItMustHurry(t *testing.T) {
@@ -21,11 +23,12 @@ func TestChangeInBackground_restsUnlessItMustHurry(t *testing.T) {
 		"few new jobs": {1 << 30, 10, time.Millisecond, []int{32, 32, 32, 32, 32}, 4},
 		"a slow disk":  {1 << 30, 10, 30 * time.Millisecond, []int{32, 60, 60, 8}, 0},
 		"a flood":      {1 << 30, 80, time.Millisecond, []int{32, 68, 60}, 0},
-		"a full disk":  {0, 0, time.Millisecond, []int{160}, 0},
+		"a full disk":  {100 << 20, 0, time.Millisecond, []int{160}, 0},
+		"little room":  {70*walBytesPerRow + walBytesPerRow/2, 0, time.Millisecond, []int{70, 70, 20}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				stat := func(string) (disk.Space, error) { return disk.Space{Free: c.freeBytes, Total: 1 << 30}, nil }
+				stat := func(string) (disk.Space, error) { return disk.Space{Free: c.freeBytes, Total: 16 << 30}, nil }
 				s, err := Open(t.Context(), t.TempDir(), Options{Node: "a", StatDisk: stat})
 				if err != nil {
 					t.Fatal(err)
@@ -51,6 +54,45 @@ func TestChangeInBackground_restsUnlessItMustHurry(t *testing.T) {
 					t.Errorf("commits of %v rows with %d rests, and error %v; want %v with %d", sizes, rests, err, c.sizes, c.rests)
 				}
 			})
+		})
+	}
+}
+
+func TestMakeRoom_pausesOnlyIfRoomIsShortAndAReaderHoldsTheWAL(t *testing.T) {
+	for _, c := range []struct {
+		roomInRows        int64
+		hasReader         bool
+		rows              int
+		truncates, pauses bool
+	}{
+		{roomInRows: 1000, hasReader: true, rows: 100},
+		{roomInRows: BackgroundRows, hasReader: true, rows: BackgroundRows},
+		{roomInRows: 5, rows: 5, truncates: true},
+		{roomInRows: 0, rows: 1, truncates: true},
+		{roomInRows: 0, hasReader: true, rows: 1, pauses: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, dir := t.Context(), t.TempDir()
+			walBytes := func() int64 { return datadir.FileSize(dir, datadir.Database+"-wal") }
+			stat := func(string) (disk.Space, error) {
+				return disk.Space{Free: walBytes() + c.roomInRows*walBytesPerRow, Total: 1 << 30}, nil
+			}
+			s := jobstest.Must(Open(ctx, dir, Options{Node: "a", StatDisk: stat}))
+			defer s.Close()
+
+			if c.hasReader {
+				reader := jobstest.Must(s.read.QueryContext(ctx, "SELECT name FROM sqlite_schema"))
+				defer reader.Close()
+				reader.Next()
+			}
+			jobstest.Check(t, s.Replica.SetPeer(ctx, "b", "", ""))
+
+			began := time.Now()
+			rows := s.makeRoom(ctx, 100)
+			hasPaused := time.Since(began) >= truncateInterval
+			if rows != c.rows || (walBytes() == 0) != c.truncates || hasPaused != c.pauses {
+				t.Errorf("%+v: got %d rows after %v, and a WAL of %d bytes", c, rows, time.Since(began), walBytes())
+			}
 		})
 	}
 }

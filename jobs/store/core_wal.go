@@ -84,10 +84,10 @@ func (w *walWriter) truncateIfDue(ctx context.Context) {
 
 // truncate moves the WAL into the database and truncates the WAL, so that neither holds data
 // overwritten by a purge. If a reader prevents the truncation, it is retried by Tidy, or by the first
-// commit after truncateInterval has passed.
-func (w *walWriter) truncate(ctx context.Context) {
+// commit after truncateInterval has passed. truncate reports whether a reader prevented it.
+func (w *walWriter) truncate(ctx context.Context) (isHeld bool) {
 	if !w.isWritable() {
-		return
+		return false
 	}
 	busy, err := w.blockingCheckpoint(ctx, "TRUNCATE")
 	switch {
@@ -100,4 +100,5 @@ func (w *walWriter) truncate(ctx context.Context) {
 	default:
 		w.hasPurged = false
 	}
+	return busy != 0
 }

@@ -117,8 +117,9 @@ func (s *core) vacuumPages(ctx context.Context, n int) (time.Duration, error) {
 	return time.Since(began), err
 }
 
-func (s *core) truncateWAL(ctx context.Context) {
+// truncateWAL tries to truncate the WAL, and reports whether a reader prevented that.
+func (s *core) truncateWAL(ctx context.Context) (isHeld bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.w.wal.truncate(ctx)
+	return s.w.wal.truncate(ctx)
 }
