@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"testing"
 
 	"workmanager/jobs"
@@ -18,5 +19,20 @@ func TestCheckpoint_runsAsSoonAsTheWALHasGrown(t *testing.T) {
 		if pages >= checkpointAt && moved < pages {
 			t.Fatalf("after %d commits the WAL has %d pages, of which %d are in the database", id+1, pages, moved)
 		}
+	}
+}
+
+func TestWithShortTimeout_restoresTheTimeoutAfterACancellation(t *testing.T) {
+	f := newCacheFixture(t, false, jobs.Order{})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	err := f.w.db.withShortTimeout(ctx, func() error {
+		cancel()
+		return nil
+	})
+
+	got := jobstest.Must(f.w.db.int(t.Context(), "PRAGMA busy_timeout"))
+	if want := busyTimeout.Milliseconds(); err != nil || int64(got) != want {
+		t.Errorf("got a busy timeout of %d ms and error %v, want %d ms", got, err, want)
 	}
 }
