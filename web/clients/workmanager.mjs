@@ -4280,4 +4280,4 @@ function quotePattern([opening, closing]) {
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.13.0";
+export const VERSION = "0.14.0";
