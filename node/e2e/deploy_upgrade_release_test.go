@@ -26,7 +26,7 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "89e06f09"
+const lastRelease = "bbbdfcd0"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 // Migrating a million jobs needs about 90 MB of memory.
@@ -43,6 +43,9 @@ const releaseWithoutHold = "1cbd74df"
 
 // releaseWithoutReferrals is the last release in which a node that is behind answers pulls from its own copy.
 const releaseWithoutReferrals = "72d05dab"
+
+// releaseWithoutWaitForCopy is the last release in which a replacement may serve before the end of its copy.
+const releaseWithoutWaitForCopy = "89e06f09"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -107,6 +110,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{releaseWithoutOneQueue, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutHold, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutReferrals, releaseFeatures, []string{"--keep-inputs"}},
+		{releaseWithoutWaitForCopy, releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.commit, func(t *testing.T) {
 			t.Parallel()
