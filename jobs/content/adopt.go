@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"workmanager/jobs/hashchain"
+	"workmanager/jobs/purpose"
 )
 
 // hashBatch is the number of files per goroutine, which hashchain.Sums hashes at once with SIMD.
@@ -19,6 +20,7 @@ const hashBatch = 4
 // yields an error or a Held, which keeps the blob from deletion. The files must be on the file system of
 // the blob directory and must not be written again. Their names are removed even after an error. max limits the
 // bytes of each file. A file of at most SmallBytes is read instead of renamed: the database stores such blobs.
+// The files are outputs, so they may use all of the space.
 func (f *Files) Adopt(ctx context.Context, names []string, max int64) ([]*Held, []error) {
 	held, errs := make([]*Held, len(names)), make([]error, len(names))
 	var wg sync.WaitGroup
@@ -43,7 +45,7 @@ func (f *Files) adoptBatch(ctx context.Context, names []string, max int64, held 
 		if errs[i] = err; err != nil {
 			continue
 		}
-		p := &partialUpload{files: f, file: file}
+		p := &partialUpload{claim: claim{purpose: purpose.Output}, files: f, file: file}
 		defer p.remove()
 		if size <= SmallBytes {
 			held[i], errs[i] = f.Receive(ctx, file, max)
@@ -90,11 +92,7 @@ func (p *partialUpload) reserveExisting(size, max int64) error {
 	if err := p.files.prepare(); err != nil {
 		return wrapDiskError("create blob directory", err)
 	}
-	if err := p.files.reserve(size); err != nil {
-		return err
-	}
-	p.size = size
-	return nil
+	return p.files.reserve(size, &p.claim)
 }
 
 func (a adoptedFile) finish(ctx context.Context) (*Held, error) {

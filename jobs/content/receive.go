@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"workmanager/jobs"
+	"workmanager/jobs/purpose"
 )
 
 // bufferBytes is the size of each write, and the memory that an upload uses.
@@ -31,22 +32,23 @@ var (
 // Receive stores the bytes from r as a blob, a file named by SHA-512, which is pinned until Held.Release. The file is
 // durable on return. A blob of at most SmallBytes gets no file, and is returned in Held.Small instead.
 // The error is a *jobs.Error if the blob exceeds max bytes, Options.MaxBytes (the limit for all blobs) or the free
-// space; an upload needs space even if the blob already exists.
+// space; an upload needs space even if the blob already exists. The purpose in ctx decides how much of the space it may use.
 // No file is left after an error. Cancellation is noticed between reads.
 func (f *Files) Receive(ctx context.Context, r io.Reader, max int64) (*Held, error) {
-	return f.receive(ctx, r, max, false)
+	return f.receive(ctx, r, max, claim{purpose: purpose.Of(ctx)})
 }
 
 // ReceiveCopy is Receive for a blob that the peer has accepted. Options.MaxBytes does not apply, because
 // that could deadlock: a job stays open here until its output is stored, and its input is freed only when it ends.
 func (f *Files) ReceiveCopy(ctx context.Context, r io.Reader, size int64) (*Held, error) {
-	if availableSpace, err := f.availableSpace(0, true); err == nil && size > SmallBytes && size > availableSpace.left {
-		return nil, f.noSpaceError(availableSpace) // fail before the transfer
+	c := claim{purpose: purpose.Output, isFromPeer: true}
+	if room, err := f.availableSpace(0, c); err == nil && size > SmallBytes && size > room.left {
+		return nil, f.noSpaceError(room, c.purpose, size) // fail before the transfer
 	}
-	return f.receive(ctx, r, size, true)
+	return f.receive(ctx, r, size, c)
 }
 
-func (f *Files) receive(ctx context.Context, r io.Reader, max int64, isFromPeer bool) (*Held, error) {
+func (f *Files) receive(ctx context.Context, r io.Reader, max int64, c claim) (*Held, error) {
 	in := &uploadReader{ctx: ctx, r: r, left: max, max: max}
 	buf := headBuffers.Get().(*[SmallBytes + 1]byte)
 	defer headBuffers.Put(buf)
@@ -63,7 +65,7 @@ func (f *Files) receive(ctx context.Context, r io.Reader, max int64, isFromPeer 
 		return nil, err
 	}
 	defer p.remove()
-	p.isFromPeer = isFromPeer
+	p.claim = c
 	sum, err := p.copy(in, head)
 	if err != nil {
 		return nil, err
@@ -116,11 +118,10 @@ func tooLargeError(max int64) error {
 
 // partialUpload is an upload in a temporary file.
 type partialUpload struct {
+	claim
 	files       *Files
 	file        *os.File
-	size        int64 // bytes written, counted in Files.reserved
-	isFromPeer  bool  // the blob comes from the peer and is exempt from MaxBytes
-	isCommitted bool  // the file was renamed to its hash
+	isCommitted bool // the file was renamed to its hash
 }
 
 func (f *Files) newPartialUpload() (*partialUpload, error) {
@@ -145,10 +146,9 @@ func (p *partialUpload) copy(in *uploadReader, head []byte) (jobs.Value, error) 
 			return jobs.Value{}, err
 		}
 		b := buf[:n+m]
-		if err := p.files.reserveFor(int64(len(b)), p.isFromPeer); err != nil {
+		if err := p.files.reserve(int64(len(b)), &p.claim); err != nil {
 			return jobs.Value{}, err
 		}
-		p.size += int64(len(b))
 		if _, err = p.file.Write(b); err == nil && p.size > writeBehindBytes {
 			err = writeBehind(p.file)
 		}

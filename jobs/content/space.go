@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/purpose"
 )
 
 // diskFullRetryDelay is the retry delay when space runs out. Jobs that end free their files.
@@ -19,17 +20,27 @@ type availableSpace struct {
 	left        int64
 	max         int64 // limit on the total size
 	isDiskBound bool  // the field left is limited by the free disk space, not by the field max
+
+	whole  int64 // the total size at which outputs are refused: the field max, or less if isDiskBound
+	others int64 // bytes of the stored blobs and of the other uploads
 }
 
-// Room returns the bytes left for blobs, and the limit on their total size.
+// claim describes an upload that needs space. The zero claim may use all of it.
+type claim struct {
+	purpose    purpose.Purpose
+	isFromPeer bool  // the blob comes from the peer and is exempt from MaxBytes
+	size       int64 // bytes reserved so far, counted in Files.reserved
+}
+
+// Room returns the bytes left for outputs, and the limit on the total size of blobs.
 func (f *Files) Room() (left, max int64, err error) {
-	r, err := f.availableSpace(0, false)
+	r, err := f.availableSpace(0, claim{})
 	return r.left, r.max, err
 }
 
 // RoomOn is Room for a result of Space.
 func (f *Files) RoomOn(space disk.Space) (left, max int64) {
-	r := f.availableOn(space, 0, false)
+	r := f.availableOn(space, 0, claim{})
 	return r.left, r.max
 }
 
@@ -42,56 +53,79 @@ func (f *Files) Space() (disk.Space, error) {
 	return space, err
 }
 
-// availableSpace returns the space left after stored blobs and partial uploads, and reserves n bytes if
-// possible. isFromPeer means that the blob is a replica, which is exempt from MaxBytes.
-func (f *Files) availableSpace(n int64, isFromPeer bool) (availableSpace, error) {
+// availableSpace returns the space left for c after stored blobs, partial uploads and the margin of its purpose.
+// It reserves n bytes if possible.
+func (f *Files) availableSpace(n int64, c claim) (availableSpace, error) {
 	space, err := f.Space()
 	if err != nil {
 		return availableSpace{}, fmt.Errorf("read free disk space: %w", withoutPath(err))
 	}
-	return f.availableOn(space, n, isFromPeer), nil
+	return f.availableOn(space, n, c), nil
 }
 
-func (f *Files) availableOn(space disk.Space, n int64, isFromPeer bool) availableSpace {
+func (f *Files) availableOn(space disk.Space, n int64, c claim) availableSpace {
 	free, reserve := space.Free, space.Reserve() // reserve is kept free for the database; f.reserved counts partial uploads
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	used := f.bytes + f.reserved
-	r := availableSpace{max: f.opt.MaxBytes}
+	r := availableSpace{max: f.opt.MaxBytes, others: used - c.size}
 	if r.max == 0 {
 		r.max = (free + used) / 2
 	}
 	r.left = max(r.max-used, 0)
-	if spare := max(free-reserve, 0); spare <= r.left || isFromPeer { // the disk is the constraint, so raising MaxBytes would not help
+	if spare := max(free-reserve, 0); spare <= r.left || c.isFromPeer { // the disk is the constraint, so raising MaxBytes would not help
 		r.left, r.isDiskBound = spare, true
 	}
+
+	r.whole = r.max
+	if r.isDiskBound {
+		r.whole = used + r.left
+	}
+	r.left = max(c.purpose.Limit(r.whole, r.others)-used, 0)
+
 	if n <= r.left {
 		f.reserved += n
 	}
 	return r
 }
 
-func (f *Files) reserve(n int64) error { return f.reserveFor(n, false) }
-
-func (f *Files) reserveFor(n int64, isFromPeer bool) error {
-	r, err := f.availableSpace(n, isFromPeer)
-	if err != nil || n <= r.left {
+// reserve adds n bytes to a claim, or returns a refusal.
+func (f *Files) reserve(n int64, c *claim) error {
+	r, err := f.availableSpace(n, *c)
+	if err != nil {
 		return err
 	}
-	return f.noSpaceError(r)
+	if n > r.left {
+		return f.noSpaceError(r, c.purpose, c.size+n)
+	}
+	c.size += n
+	return nil
 }
 
-func (f *Files) noSpaceError(r availableSpace) error {
+// noSpaceError returns the refusal of an upload of at least size bytes.
+func (f *Files) noSpaceError(r availableSpace, p purpose.Purpose, size int64) error {
+	problem := "no room for this upload"
 	if r.isDiskBound {
-		return jobs.Errorf(jobs.CodeDiskFull, "the disk has no room for this upload: %s left; free some space", formatSize(r.left)).Retry(diskFullRetryDelay)
+		problem = "the disk has no room for this upload"
 	}
+	limit := "inputs and outputs of all jobs may take " + formatSize(r.whole)
 	help := "raise --max-content-bytes"
-	if f.opt.MaxBytes == 0 { // the limit depends on the free space
+	if r.isDiskBound || f.opt.MaxBytes == 0 { // the limit depends on the free space
 		help = "free some space"
 	}
-	return jobs.Errorf(jobs.CodeDiskFull, "no room for this upload: inputs and outputs of all jobs may take %s, with %s left; %s, or wait until jobs have ended",
-		formatSize(r.max), formatSize(r.left), help).Retry(diskFullRetryDelay)
+
+	switch {
+	case size > r.whole:
+		limit += ", which is less than its size"
+	case p == purpose.Output:
+		limit += ", and take " + formatSize(r.others)
+		help += ", or delete outputs"
+	default:
+		limit += fmt.Sprintf(", and take %s; new inputs stop at %s", formatSize(r.others), formatSize(p.Limit(r.whole, r.others)))
+		help += ", or delete outputs; completing a job frees only its input"
+	}
+	return jobs.Errorf(jobs.CodeDiskFull, "%s: %s; %s", problem, limit, help).Retry(diskFullRetryDelay)
 }
 
 // wrapDiskError returns a CodeDiskFull error if the disk is full, and otherwise wraps err.

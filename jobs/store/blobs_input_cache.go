@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/purpose"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -85,7 +86,8 @@ func (s *Blobs) findUncached(ctx context.Context) error {
 	return s.readError("list failed jobs without their inputs", err)
 }
 
-// holdOrFetch pins a blob, after fetching the blob if necessary.
+// holdOrFetch pins a blob, after fetching the blob if necessary. A retry is new work, so the blob must leave
+// the margin for outputs.
 func (s *Blobs) holdOrFetch(ctx context.Context, t *taskRow, c jobs.Content, fetch func(jobs.Content) (io.ReadCloser, error)) (*content.Held, error) {
 	if held, ok := s.files.Hold(c.Sum); ok {
 		return held, nil
@@ -130,9 +132,13 @@ func (w *refWriter) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
 		return nil
 	}
 	t, found, err := w.tasks.get(r.n)
-	if err != nil || !found || len(t.inputSums()) == 0 || !t.Due.IsZero() || !isCopy && w.checkQuota(t.owner, inputs...) != nil {
+	if err != nil || !found || len(t.inputSums()) == 0 || !t.Due.IsZero() {
 		return err
 	}
+	if !isCopy && w.checkQuota(t.owner, purpose.NewJob, inputs...) != nil {
+		return nil
+	}
+
 	for _, u := range inputs {
 		if err := w.addUpload(r.n, asRetryInput, u); err != nil {
 			return err

@@ -47,7 +47,8 @@ func (s keptInputStore) submit(input string, files ...string) jobs.ID {
 func (s keptInputStore) complete(id jobs.ID, output string) jobs.Job {
 	lease, err := s.Leases.LeaseJob(s.t.Context(), id, "w", time.Minute)
 	jobstest.Check(s.t, err)
-	u := s.upload(output)
+	u, err := s.Leases.UploadOutput(s.t.Context(), lease.Ticket, strings.NewReader(output), 1<<20)
+	jobstest.Check(s.t, err)
 	defer u.Release()
 	out, err := s.Leases.Report(s.t.Context(), []jobs.TaskReport{{Ticket: lease.Ticket, Output: u}})
 	jobstest.Check(s.t, err)

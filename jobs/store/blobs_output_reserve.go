@@ -6,11 +6,13 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/purpose"
 )
 
-// A client's inputs may fill a quarter (the share) of the disk space for inputs and outputs. Outputs may
+// A client's inputs may fill a quarter (the share) of the disk space for inputs and outputs, less a margin. Outputs may
 // exceed the share, since the size is not known in advance and the computation was the expensive part.
 // But a client above the share cannot use the last quarter, the reserve, which stays free for others.
+// An output of at most the size of the input that it frees takes nothing from them, and is exempt.
 
 // bytesOf returns the size of the blobs that count against the share of a client.
 func (w *refWriter) bytesOf(owner string) int64 {
@@ -22,17 +24,43 @@ func errOutputReserve(owner string, have, share int64) error {
 		owner, jobs.Commas(have), jobs.Commas(share)).Retry(fullRetryAfter)
 }
 
-// checkReserve returns an error if a job of owner may not keep an output that has been received.
-func (w *refWriter) checkReserve(owner string, output jobs.Content) error {
+// isSoleRefSQL reports whether row ?3, and no other row of the owner ?2, references the blob ?1.
+const isSoleRefSQL = `
+SELECT EXISTS (SELECT 1 FROM names WHERE sum = ?1 AND owner = ?2 AND n = ?3)
+AND NOT EXISTS (SELECT 1 FROM names WHERE sum = ?1 AND owner = ?2 AND n <> ?3)`
+
+// freedBytes returns the size of the input file of row n, if completing the job takes it off the owner's usage, or else 0.
+func (w *refWriter) freedBytes(n int64) (int64, error) {
+	t, found, err := w.tasks.get(n)
+	if err != nil || !found {
+		return 0, err
+	}
+	if _, isPending := w.uploads.get(t.owner, t.Input.Sum); isPending {
+		return 0, nil
+	}
+
+	var isSoleRef bool
+	if err := w.db.scan(&isSoleRef, isSoleRefSQL, t.Input.Sum[:], t.owner, n); err != nil || !isSoleRef {
+		return 0, err
+	}
+	return t.Input.Size, nil
+}
+
+// checkReserve returns an error if the job of r may not keep an output that has been received.
+func (w *refWriter) checkReserve(r row, output jobs.Content) error {
+	owner := r.job.Owner
 	if owner == "" || output.Size <= content.SmallBytes { // small blobs are in the database
 		return nil
 	}
-	share, ok := w.blobs.quota()
+	share, ok := w.blobs.quota(purpose.Output)
 	have := w.bytesOf(owner)
 	if !ok || have+output.Size <= share {
 		return nil
 	}
 	if isReferenced, err := w.isReferencedBy(owner, output.Sum[:]); isReferenced || err != nil {
+		return err
+	}
+	if freed, err := w.freedBytes(r.n); output.Size <= freed || err != nil {
 		return err
 	}
 	return errOutputReserve(owner, have, share)
@@ -41,14 +69,14 @@ func (w *refWriter) checkReserve(owner string, output jobs.Content) error {
 // UploadOutput is Upload for the output of the lease that ticket identifies, but stops as soon as checkReserve would
 // refuse the output. Workers resend refused outputs, and those uploads would otherwise fill the reserve.
 func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, max int64) (*Upload, error) {
-	var read, have int64
+	var read, have, freed int64
 	var job *jobs.Job // loaded only when the upload starts to use the reserve
-	return s.blobs.Upload(ctx, readerFunc(func(p []byte) (int, error) {
+	return s.blobs.Upload(purpose.With(ctx, purpose.Output), readerFunc(func(p []byte) (int, error) {
 		n, readErr := r.Read(p)
 		if read += int64(n); read <= content.SmallBytes {
 			return n, readErr
 		}
-		share, ok := s.blobs.quota()
+		share, ok := s.blobs.quota(purpose.Output)
 		if !ok {
 			return n, readErr
 		}
@@ -57,13 +85,17 @@ func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, m
 			id, _ := s.TicketJob(ticket) // an invalid ticket is refused later, by Report
 			if err := s.write(ctx, 1, func(w *writer) error {
 				row, _, err := w.rows.get(id)
+				if err != nil {
+					return err
+				}
 				*job, have = row.job, w.refs.bytesOf(row.job.Owner)
+				freed, err = w.refs.freedBytes(row.n)
 				return err
 			}); err != nil {
 				return 0, err
 			}
 		}
-		if job.Owner != "" && job.Rank != jobs.Completed && have+read > share {
+		if job.Owner != "" && job.Rank != jobs.Completed && have+read > share && read > freed {
 			return 0, errOutputReserve(job.Owner, have, share)
 		}
 		return n, readErr

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"workmanager/jobs/disk"
+	"workmanager/jobs/purpose"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -18,12 +19,15 @@ type Pressure struct {
 	Client Gauge // the bytes of the client that has the most, and its quota
 	Files  Gauge // the bytes of all blob files, and the room for them
 	Inodes Gauge // the number of the store's files, and that number plus the free inodes
+
+	ClientStop int64 // the value of Client.Used at which that client's new inputs are refused
 }
 
 // Pressure measures the blobs. It does not wait for the writer.
 func (s *Blobs) Pressure() Pressure {
 	var p Pressure
-	p.Client.Limit, _ = s.quota()
+	p.Client.Limit, _ = s.quota(purpose.NewJob)
+	p.ClientStop = p.Client.Limit - purpose.NewJob.Margin(p.Client.Limit)
 	for _, owner := range s.owners() {
 		p.Client.Used = max(p.Client.Used, s.committedBytes(owner))
 	}
@@ -31,7 +35,14 @@ func (s *Blobs) Pressure() Pressure {
 	if err != nil {
 		return p
 	}
-	left, _ := s.files.RoomOn(space)
+
+	left, maxBytes := s.files.RoomOn(space)
+	if s.isCrowded(space) { // the quota drops when inputs reach the reserve
+		reserve := maxBytes / shareDivisor
+		atReserve := p.Client.Used + left - reserve - purpose.NewJob.Margin(maxBytes)
+		p.ClientStop = min(p.ClientStop, max(atReserve, reserve-purpose.NewJob.Margin(reserve)))
+	}
+
 	p.Files.Used = s.files.Bytes()
 	p.Files.Limit = p.Files.Used + left
 	if space.Inodes > 0 {
@@ -72,21 +83,27 @@ func (s *Blobs) share(space disk.Space) int64 {
 
 // quota returns the bytes that a client may have now, and whether the blobs use part of the reserve. The quota is the
 // share, except on a disk that is mostly taken by other files. There, one share could leave other clients nothing.
-func (s *Blobs) quota() (limit int64, isInReserve bool) {
+// The reserve begins earlier by the margin of p, so that outputs still fit when the quota for inputs drops.
+func (s *Blobs) quota(p purpose.Purpose) (limit int64, isInReserve bool) {
 	space, err := s.files.Space()
 	if err != nil {
 		return s.share(disk.Space{}), false // writing a file will report the error
 	}
 	left, maxBytes := s.files.RoomOn(space)
 	reserve := maxBytes / shareDivisor
-	if left >= reserve {
+	if left-p.Margin(maxBytes) >= reserve {
 		return s.share(space), false
 	}
-	data := s.files.Bytes() + datadir.FileSize(s.dir, datadir.Database)
-	if space.Free+diskCopies*data < space.Total/2 {
+	if s.isCrowded(space) {
 		return reserve, true
 	}
 	return s.share(space), true
+}
+
+// isCrowded reports whether other files than the store and its backups take more than half of the disk.
+func (s *Blobs) isCrowded(space disk.Space) bool {
+	data := s.files.Bytes() + datadir.FileSize(s.dir, datadir.Database)
+	return space.Free+diskCopies*data < space.Total/2
 }
 
 // diskCopies is how often the disk must hold the data: the store, a backup and its successor.

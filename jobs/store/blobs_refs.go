@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/purpose"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -35,7 +36,7 @@ func (u *Upload) Content() jobs.Content { return jobs.Content{Sum: u.held.Sum, S
 // Release deletes the blob, unless referenced by a job.
 func (u *Upload) Release() { u.held.Release() }
 
-// Upload receives a blob of at most max bytes. The caller must release the result.
+// Upload receives a blob of at most max bytes, for the purpose in ctx. The caller must release the result.
 func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, error) {
 	if err := s.WriteError(); err != nil {
 		return nil, err
@@ -56,7 +57,7 @@ func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, er
 	return &Upload{h}, nil
 }
 
-// AdoptFiles is Upload for local files that the store may take over without copying. It returns
+// AdoptFiles is Upload for outputs in local files that the store may take over without copying. It returns
 // an upload or an error for each name.
 func (s *Blobs) AdoptFiles(ctx context.Context, names []string, max int64) ([]jobs.Upload, []error) {
 	uploads := make([]jobs.Upload, len(names))
@@ -314,16 +315,18 @@ func (s *Blobs) isReferenced(sum jobs.Value) (bool, error) {
 // One client may use 1/shareDivisor of the space for blobs.
 const shareDivisor = jobs.CallerShare
 
-// checkQuota returns an error if more blobs would take a client over its share.
-func (w *refWriter) checkQuota(owner string, more ...jobs.Upload) error {
+// checkQuota returns an error if more blobs would take a client over the part of its share that p may use.
+func (w *refWriter) checkQuota(owner string, p purpose.Purpose, more ...jobs.Upload) error {
 	if owner == "" {
 		return nil
 	}
-	size := int64(0)
+
+	var size, uploaded int64 // the bytes to add, and the bytes that were uploaded ahead and already count
 	for i, u := range more {
 		if u == nil || u.Content().Size == 0 || slices.ContainsFunc(more[:i], func(v jobs.Upload) bool { return v != nil && v.Content() == u.Content() }) {
 			continue
 		}
+		uploaded += w.uploads.unreferencedBytes(owner, u.Content().Sum)
 		if u.Content().Size <= content.SmallBytes { // usually copied into each job's row, so a duplicate counts too
 			size += u.Content().Size
 			continue
@@ -340,12 +343,31 @@ func (w *refWriter) checkQuota(owner string, more ...jobs.Upload) error {
 	if size == 0 {
 		return nil
 	}
-	limit, _ := w.blobs.quota()
-	if have := w.bytesOf(owner); have+size > limit {
-		return jobs.Errorf(jobs.CodeLimited, "inputs, files and outputs of client %q use %d MiB, and the limit per client is %d MiB: download and purge some jobs (DELETE /v1/jobs/ID?purge=true), or wait until they expire",
-			owner, have>>20, limit>>20).Retry(fullRetryAfter)
+
+	have := w.bytesOf(owner)
+	if have == uploaded { // nothing else uses the share: see Purpose.Limit
+		p = purpose.Output
 	}
-	return nil
+	quota, _ := w.blobs.quota(p)
+	stop := quota - p.Margin(quota)
+	if have+size <= stop {
+		return nil
+	}
+	return w.blobs.errQuota(owner, have, uploaded+size, quota, stop)
+}
+
+// errQuota returns the refusal of blobs of the given size, for a client whose inputs stop below its quota.
+func (s *Blobs) errQuota(owner string, have, size, quota, stop int64) error {
+	help := "raise --max-content-bytes"
+	if s.opt.Limits.ContentBytes == 0 {
+		help = "enlarge the disk or set --max-content-bytes"
+	}
+	if size > quota {
+		return jobs.Errorf(jobs.CodeLimited, "the input and files have %s bytes, and the limit per client is %s: send less, or %s",
+			jobs.Commas(size), jobs.Commas(quota), help).Retry(fullRetryAfter)
+	}
+	return jobs.Errorf(jobs.CodeLimited, "inputs, files and outputs of client %q use %s bytes, the limit per client is %s, and new inputs stop at %s: delete outputs (DELETE /v1/jobs/ID/output), purge jobs, or %s; completing a job frees only its input",
+		owner, jobs.Commas(have), jobs.Commas(quota), jobs.Commas(stop), help).Retry(fullRetryAfter)
 }
 
 // commit applies a committed transaction to the state in memory. Unreferenced files are deleted

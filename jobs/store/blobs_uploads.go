@@ -14,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/purpose"
 )
 
 // A client uploads files first, and then submits a job that refers to the files by hash. Pending
@@ -138,6 +139,16 @@ func (u *uploads) get(owner string, sum jobs.Value) (*content.Held, bool) {
 	return k.held, true
 }
 
+// unreferencedBytes returns the part of a client's bytes that is due to the upload of one blob.
+func (u *uploads) unreferencedBytes(owner string, sum jobs.Value) int64 {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if _, k := u.find(owner, sum); k != nil && !k.referenced {
+		return k.held.Size
+	}
+	return 0
+}
+
 // bytes returns the total size of a client's unreferenced uploads.
 func (u *uploads) bytes(owner string) int64 {
 	u.mu.Lock()
@@ -200,7 +211,8 @@ func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	var toRelease []*content.Held // to release after the transaction
 	err = s.write(ctx, 1, func(w *writer) error {
 		s.uploads.forget(owner, ownHold) // the transaction may be a retry
-		if refused = w.refs.checkQuota(owner, u); refused != nil {
+		refused = w.refs.checkQuota(owner, purpose.Of(ctx), u)
+		if refused != nil {
 			return nil
 		}
 		referenced, err := w.refs.isReferencedBy(owner, ownHold.Sum[:])

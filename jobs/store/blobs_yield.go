@@ -29,10 +29,13 @@ WHERE t.phase = ` + phaseOver + ` AND t.due BETWEEN ?1 AND ?3 AND (t.due > ?1 OR
 
 // Outputs are deleted above these fractions of a limit, so that the limit itself refuses nothing.
 const (
-	// shareHighWater leaves a client a quarter of its share for the inputs of new jobs.
+	// shareHighWater leaves a client a quarter of its share for the inputs of new jobs and their margin.
 	shareHighWater = 3.0 / 4
-	// roomHighWater is below three quarters, where the reserve begins and clients' quotas may shrink. See Blobs.quota.
-	roomHighWater = 2.0 / 3
+	// roomHighWater is below 11/16, where inputs reach the reserve and clients' quotas may shrink, and below the
+	// warning that precedes it. See Blobs.quota.
+	roomHighWater = 3.0 / 5
+	// inodesHighWater is well below the warning about inodes.
+	inodesHighWater = 2.0 / 3
 	// backupHighWater leaves room for the blobs that arrive while a backup is written.
 	backupHighWater = 9.0 / 10
 )
@@ -105,7 +108,7 @@ func (s *Blobs) outputBudgets(u Usage) (budgets []outputBudget) {
 	}
 	if p.Inodes.Limit > 0 {
 		inodes := func(k keptRow) int64 { return min(k.fileBytes(), 1) }
-		budgets = append(budgets, outputBudget{"inodes", fractionOf(p.Inodes.Limit, roomHighWater), s.files.Count, inodes})
+		budgets = append(budgets, outputBudget{"inodes", fractionOf(p.Inodes.Limit, inodesHighWater), s.files.Count, inodes})
 	}
 	if space.Total > 0 && s.opt.Limits.ContentBytes == 0 {
 		largestBackup := (space.Total - space.BackupHeadroom()) / diskCopies

@@ -131,7 +131,7 @@ func TestYieldOutputs_countsThePeersDeletionAfterAnyMeasurementOfTheDisk(t *test
 		t.Run(fmt.Sprint("measurement ", nth), func(t *testing.T) {
 			s := newYieldStore(t)
 			files := s.run("", 12, yieldOutput)
-			s.space.Free = 13 * yieldOutput
+			s.space.Free = 16 * yieldOutput
 
 			measurements := 0
 			deleteAsPeer := sync.OnceFunc(func() {
@@ -160,7 +160,7 @@ func TestYieldOutputs_allFilesYieldOnlyNearALimit(t *testing.T) {
 		space          disk.Space
 	}{
 		{"enough room", 19, 0, disk.Space{Free: 6 << 20}},
-		{"room for files", 12, 2, disk.Space{Free: 21 * yieldOutput}},
+		{"room for files", 12, 2, disk.Space{Free: 24 * yieldOutput}},
 		{"inodes", 12, 4, disk.Space{Free: 6 << 20, Inodes: 100, FreeInodes: 3}},
 		{"room for backups", 24, 3, disk.Space{Free: 6 << 20}},
 	} {

@@ -230,7 +230,7 @@ func (w *leaseWriter) complete(l *leasedJob, r *jobs.TaskReport) (jobs.Outcome, 
 		return jobs.Outcome{}, errLeaseEnded(l.job.ID, "a worker of the job was quarantined, so only the current lease counts")
 	}
 	c := r.Output.Content()
-	if err := w.refs.checkReserve(l.job.Owner, c); err != nil {
+	if err := w.refs.checkReserve(l.row, c); err != nil {
 		return jobs.Outcome{}, err
 	}
 	if err := w.saveReportedStderr(l.n, r); err != nil {

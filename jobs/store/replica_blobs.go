@@ -67,11 +67,14 @@ func (s *core) HasProgramJobs() bool {
 	return !s.kindList.isEmpty() || s.registryVersion.Load() > 0 || s.Parking().Any()
 }
 
-// Room returns the free bytes for blobs, minus the size of the blobs still to be fetched from the peer.
+// Room returns the free bytes for outputs, minus the size of the blobs still to be fetched from the peer.
 func (s *Blobs) Room() (int64, error) {
 	left, _, err := s.files.Room()
 	return max(left-s.Parking().Bytes, 0), err
 }
+
+// FileBytes returns the total size of the blob files.
+func (s *Blobs) FileBytes() int64 { return s.files.Bytes() }
 
 // TakesRoom reports whether storing a blob would reduce Room: the blob is too large to be stored in the database,
 // and nothing refers to it yet.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/purpose"
 )
 
 // Submit commits program jobs and returns the outcomes in order. Like Enqueue, Submit returns the
@@ -31,7 +32,7 @@ func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff
 	valid := make([]submission, 0, len(batch))
 	for i := range batch {
 		if out[i].Err == nil {
-			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i], handOff: h})
+			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i], purpose: purpose.Of(ctx), handOff: h})
 		}
 	}
 	linkSequences(valid, batch, out)
@@ -79,6 +80,7 @@ type submission struct {
 	action []byte
 	out    *jobs.Outcome
 
+	purpose  purpose.Purpose
 	previous *jobs.Outcome // see linkSequences
 	handOff  *HandOff      // may be nil
 }
@@ -98,7 +100,7 @@ func (w *intakeWriter) submitPending() error {
 				*s.out = jobs.Outcome{Job: *s.job, Err: jobs.ErrEarlierRefused(s.order.Group.Key)}
 				continue
 			}
-			*s.out, err = w.submit(s.order, *s.job, s.action)
+			*s.out, err = w.submit(s.order, *s.job, s.action, s.purpose)
 			if err != nil {
 				return err
 			}
@@ -121,7 +123,7 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 		return 0, err
 	}
 	for i, s := range group {
-		refusal, err := w.checkLimits(s.order, s.job)
+		refusal, err := w.checkLimits(s.order, s.job, s.purpose)
 		if err != nil {
 			return i, err
 		}
@@ -137,13 +139,13 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 }
 
 // submit stores a program job.
-func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Outcome, error) {
+func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, p purpose.Purpose) (jobs.Outcome, error) {
 	if w.parked.has(j.ID) {
 		if out, done, err := w.submitDuplicate(o, j, action); done || err != nil {
 			return out, err
 		}
 	}
-	refusal, err := w.checkLimits(o, &j)
+	refusal, err := w.checkLimits(o, &j, p)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -164,12 +166,12 @@ func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte) (jobs.Ou
 }
 
 // checkLimits returns an error if a new job would exceed a limit.
-func (w *intakeWriter) checkLimits(o *jobs.Order, j *jobs.Job) (refusal, err error) {
+func (w *intakeWriter) checkLimits(o *jobs.Order, j *jobs.Job, p purpose.Purpose) (refusal, err error) {
 	if j.Kind != jobs.CronKind { // a schedule can be changed or removed at the limit; see CheckOpenJobs
 		refusal = w.counts.checkOpenLimits(j.Owner)
 	}
 	if refusal == nil {
-		refusal = w.refs.checkQuota(j.Owner, uploadsOf(o)...)
+		refusal = w.refs.checkQuota(j.Owner, p, uploadsOf(o)...)
 	}
 	if refusal == nil {
 		refusal = w.kinds.checkQuota(j.Owner, j.Kind)

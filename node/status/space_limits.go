@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/purpose"
 	"workmanager/jobs/store"
 	"workmanager/sync/wire"
 	"workmanager/web/api"
@@ -17,6 +18,9 @@ func IsShortOfInodes(s disk.Space) bool { return s.FreeInodes < min(s.Inodes/10,
 
 // isNearLimit reports whether at least 90% of a resource is used.
 func isNearLimit(used, left int64) bool { return used > 0 && left <= used/9 }
+
+// inputStop returns the usage at which a limit refuses new inputs.
+func inputStop(limit int64) int64 { return limit - purpose.NewJob.Margin(limit) }
 
 const (
 	diskNearlyFull     = "the disk is nearly full"
@@ -101,6 +105,7 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 	peerLeft, isKnown := int64(0), false
 	if st.Peer.Heard && r.cfg.PeerRoom != nil {
 		peerLeft, isKnown = r.cfg.PeerRoom()
+		peerLeft = inputStop(used+peerLeft) - used
 	}
 
 	var w api.SpaceWarning
@@ -111,14 +116,15 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 		if uint64(p.Inodes.Used) < in.Space.Inodes/2 {
 			return &api.SpaceWarning{Problem: "other files use up the inodes: " + w.Problem, Advice: "remove other files, or " + enlarge}
 		}
-	case isNearLimit(used+arriving, left-arriving):
-		w.Problem = fmt.Sprintf("inputs and outputs need %s, and are refused at %s", formatBytes(float64(used+arriving)), formatBytes(float64(p.Files.Limit)))
+	case isNearLimit(used+arriving, inputStop(p.Files.Limit)-used-arriving):
+		w.Problem = fmt.Sprintf("inputs and outputs need %s of %s, and new inputs are refused at %s",
+			formatBytes(float64(used+arriving)), formatBytes(float64(p.Files.Limit)), formatBytes(float64(inputStop(p.Files.Limit))))
 		w.Advice = raiseAbove(max(p.Files.Limit, used+arriving))
-	case isNearLimit(p.Client.Used, p.Client.Limit-p.Client.Used):
-		w.Problem = fmt.Sprintf("a client's inputs and outputs take %s, and its jobs are refused at %s", formatBytes(float64(p.Client.Used)), formatBytes(float64(p.Client.Limit)))
+	case isNearLimit(p.Client.Used, p.ClientStop-p.Client.Used):
+		w.Problem = fmt.Sprintf("a client's inputs and outputs take %s, and its jobs are refused at %s", formatBytes(float64(p.Client.Used)), formatBytes(float64(p.ClientStop)))
 		w.Advice = raiseAbove(max(p.Client.Limit, p.Client.Used) * jobs.CallerShare)
 	case isKnown && isNearLimit(used, peerLeft):
-		w.Problem = fmt.Sprintf("%s has %s left for its copy of the inputs and outputs", PeerName(&st.Peer), formatBytes(float64(peerLeft)))
+		w.Problem = fmt.Sprintf("%s has %s left for its copy of new inputs", PeerName(&st.Peer), formatBytes(float64(peerLeft)))
 		w.Advice = "enlarge the disk of " + PeerName(&st.Peer) + ", or raise its --max-content-bytes if that is set"
 		return &w
 	default:

@@ -243,6 +243,8 @@ func TestStatus_warnsOfLimitsOnBlobs(t *testing.T) {
 		"other files at the reserve": {disk.Space{Total: 1000 << 20, Free: 20<<20 + 400_000}, 110_000, "", "remove other files", "purge"},
 		"share":                      {roomy, 420_000, "alice", "raise --max-content-bytes above 410 KiB", "alice"},
 		"files":                      {roomy, 110_000, "", "raise --max-content-bytes above 107 KiB", "enlarge"},
+		"near the margin of a share": {roomy, 460_000, "alice", "take 98 KiB, and its jobs are refused at 105 KiB", "wait"},
+		"near the margin of files":   {roomy, 115_000, "", "need 98 KiB of 112 KiB, and new inputs are refused at 105 KiB", "wait"},
 		"inodes":                     {disk.Space{Total: roomy.Total, Free: roomy.Free, Inodes: 1000, FreeInodes: 99}, 0, "", "99 inodes left", "--max-content-bytes"},
 	} {
 		opt := store.Options{StatDisk: func(string) (disk.Space, error) { return tc.space, nil }, Limits: jobs.DefaultLimits()}

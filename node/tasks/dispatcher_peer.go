@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/purpose"
 	peersync "workmanager/sync"
 )
 
@@ -168,11 +169,16 @@ func (d *Dispatcher) checkPeerSpace(ctx context.Context, batch []jobs.Order) err
 			need += c.Size
 		}
 	}
-	if _, fits := d.peer.reserveSpace(need); fits || d.exchange(ctx) != nil { // refresh the report: the peer may have freed space
+
+	reserve := func() (left int64, fits bool) {
+		stored := max(d.blobs.FileBytes()-need, 0) // the peer reports only its room, but has about the same files
+		return d.peer.reserveSpace(need, stored, purpose.Of(ctx))
+	}
+	if _, fits := reserve(); fits || d.exchange(ctx) != nil { // refresh the report: the peer may have freed space
 		return nil
 	}
-	if left, fits := d.peer.reserveSpace(need); !fits {
-		return jobs.Errorf(jobs.CodeDiskFull, "there is no room for %s bytes at node %s, which stores a copy and has %s bytes left; free some space there, raise its --max-content-bytes, or wait for jobs to finish",
+	if left, fits := reserve(); !fits {
+		return jobs.Errorf(jobs.CodeDiskFull, "there is no room for %s bytes at node %s, which stores a copy and has %s bytes left for new inputs; free some space there, raise its --max-content-bytes, or delete outputs; completing a job frees only its input",
 			jobs.Commas(need), d.taskTable.Reading().Peer, jobs.Commas(left)).Retry(diskFullRetryAfter)
 	}
 	return nil

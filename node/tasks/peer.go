@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/purpose"
 	"workmanager/jobs/store"
 	peersync "workmanager/sync"
 )
@@ -51,15 +52,17 @@ func (p *peerView) offers(now time.Time) (_ []jobs.WorkerOffer, receivedAt time.
 	return report.Workers, receivedAt
 }
 
-// reserveSpace subtracts n bytes from the peer's reported free space, if possible.
-func (p *peerView) reserveSpace(n int64) (left int64, fits bool) {
+// reserveSpace subtracts n bytes from the peer's reported free space, if that leaves the margin of why. stored is the
+// size of the peer's blobs. The result left excludes the margin.
+func (p *peerView) reserveSpace(n, stored int64, why purpose.Purpose) (left int64, fits bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	fits = n <= p.report.Room
-	if fits {
-		p.report.Room -= n
+	left = max(why.Limit(stored+p.report.Room, stored)-stored, 0)
+	if n > left {
+		return left, false
 	}
-	return p.report.Room, fits
+	p.report.Room -= n
+	return left - n, true
 }
 
 // checkRelease returns an error unless the peer is known to support program jobs, and every feature that the batch

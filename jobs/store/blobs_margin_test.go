@@ -1,0 +1,219 @@
+package store
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/content"
+	"workmanager/jobs/disk"
+	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store/internal/datadir"
+)
+
+const (
+	marginRoom  = 1 << 20
+	marginShare = marginRoom / jobs.CallerShare
+	roomyDisk   = 1 << 30
+)
+
+// marginStore is a store on a fake disk, whose free space shrinks with the blob files.
+type marginStore struct {
+	*quotaStore
+	blobs int // makes each blob distinct
+}
+
+func newMarginStore(t *testing.T, maxBytes int64, empty disk.Space) *marginStore {
+	s := &marginStore{quotaStore: newQuotaStore(t)}
+	jobstest.Check(t, s.Close())
+
+	opt := Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Limits: jobs.DefaultLimits()}
+	opt.Limits.ContentBytes = maxBytes
+	opt.StatDisk = func(string) (disk.Space, error) {
+		space := empty
+		names, err := filepath.Glob(filepath.Join(s.dir, datadir.Blobs, "*", "*"))
+		for _, name := range names {
+			if info, err := os.Stat(name); err == nil {
+				space.Free -= info.Size()
+			}
+		}
+		return space, err
+	}
+
+	var err error
+	s.Store, err = Open(t.Context(), s.dir, opt)
+	jobstest.Check(t, err)
+	return s
+}
+
+func (s *marginStore) newBlob(size int) *strings.Reader {
+	s.blobs++
+	return strings.NewReader(fmt.Sprintf("%-8d", s.blobs) + strings.Repeat("x", size-8))
+}
+
+// submit submits a job with a new input.
+func (s *marginStore) submit(owner string, size int, files ...jobs.OrderFile) (jobs.ID, error) {
+	input, err := s.Blobs.Upload(s.t.Context(), s.newBlob(size), roomyDisk)
+	if err != nil {
+		return jobs.ID{}, err
+	}
+	defer input.Release()
+	return s.submitUpload(owner, input, files...)
+}
+
+func (s *marginStore) submitUpload(owner string, input *Upload, files ...jobs.OrderFile) (jobs.ID, error) {
+	o := s.order(owner, "k", "")
+	o.Input = input
+	o.Files = files
+	_, err := s.TaskTable.Submit(s.t.Context(), []jobs.Order{o})
+	return o.ID, err
+}
+
+// fill submits inputs of shrinking sizes until even the smallest file is refused.
+func (s *marginStore) fill(owner string, random *rand.Rand) (ids []jobs.ID) {
+	for size := marginRoom / 8; size > content.SmallBytes; {
+		id, err := s.submit(owner, size+random.IntN(1000))
+		if jobs.IsNoRoom(err) {
+			size = size * 3 / 5
+			continue
+		}
+		jobstest.Check(s.t, err)
+		ids = append(ids, id)
+	}
+	return ids
+}
+
+// complete reports a new output for a job.
+func (s *marginStore) complete(id jobs.ID, size int) error {
+	lease, err := s.Leases.LeaseJob(s.t.Context(), id, "w", time.Minute)
+	jobstest.Check(s.t, err)
+	output, err := s.Leases.UploadOutput(s.t.Context(), lease.Ticket, s.newBlob(size), roomyDisk)
+	if err != nil {
+		return err
+	}
+	defer output.Release()
+
+	out, err := s.Leases.Report(s.t.Context(), []jobs.TaskReport{{Ticket: lease.Ticket, Output: output}})
+	if err != nil {
+		return err
+	}
+	return out[0].Err
+}
+
+func TestMargin_outputsFitWhileAProducerKeepsTheLimitFull(t *testing.T) {
+	t.Parallel()
+	roomy := disk.Space{Total: roomyDisk, Free: roomyDisk}
+	for name, c := range map[string]struct {
+		maxBytes int64
+		empty    disk.Space
+		owner    string
+		others   int // bytes of an operator's input
+		margin   int
+	}{
+		"flag":                 {marginRoom, roomy, "", 0, marginRoom / 16},
+		"half of the disk":     {0, disk.Space{Total: 2 * marginRoom, Free: 2 * marginRoom}, "", 0, marginRoom / 16},
+		"the disk's reserve":   {roomyDisk, disk.Space{Total: 50 * marginRoom, Free: 2 * marginRoom}, "", 0, marginRoom / 16},
+		"share of a full node": {marginRoom, roomy, "ann", marginRoom * 5 / 8, marginShare / 16},
+		"crowded disk":         {0, disk.Space{Total: 32 * marginRoom, Free: 2 * marginRoom}, "ann", 0, marginRoom / 16},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newMarginStore(t, c.maxBytes, c.empty)
+			if c.others > 0 {
+				jobstest.Must(s.submit("", c.others))
+			}
+
+			random := rand.New(rand.NewPCG(1, 2))
+			var open []jobs.ID
+			for range 3 {
+				open = append(open, s.fill(c.owner, random)...)
+				if p := s.Blobs.Pressure(); c.owner != "" && (p.Client.Used > p.ClientStop || p.Client.Used < p.ClientStop*9/10) {
+					t.Errorf("got a refusal at %d bytes, want one just below ClientStop, %d", p.Client.Used, p.ClientStop)
+				}
+
+				last := len(open) - 1 // it has the smallest input
+				if err := s.complete(open[last], c.margin); err != nil {
+					t.Fatalf("got %v, want room for an output of %d bytes", err, c.margin)
+				}
+				jobstest.Must(s.Leases.DropOutputs(t.Context(), open[last:]))
+				open = open[:last]
+			}
+		})
+	}
+}
+
+func TestMargin_loneInputMayUseTheWholeLimit(t *testing.T) {
+	t.Parallel()
+	for owner, limit := range map[string]int{"": marginRoom, "ann": marginShare} {
+		s := newMarginStore(t, marginRoom, disk.Space{Total: roomyDisk, Free: roomyDisk})
+		if _, err := s.submit(owner, limit+1); !jobs.IsNoRoom(err) || strings.Contains(err.Error(), "delete") || strings.Contains(err.Error(), "wait") {
+			t.Errorf("owner %q: got %v, want a refusal that advises only a larger limit", owner, err)
+		}
+
+		id, err := s.submit(owner, limit)
+		if err != nil {
+			t.Fatalf("owner %q: got %v, want an input of the whole limit accepted", owner, err)
+		}
+		jobstest.Check(t, s.complete(id, content.SmallBytes))
+		jobstest.Must(s.Leases.DropOutputs(t.Context(), []jobs.ID{id}))
+
+		// A job's own upload is no other user of the limit.
+		file := jobstest.Must(s.Blobs.Upload(t.Context(), s.newBlob(limit-100), roomyDisk))
+		defer file.Release()
+		jobstest.Check(t, s.Blobs.KeepUpload(t.Context(), owner, file))
+		if _, err := s.submit(owner, 100, jobs.OrderFile{Path: "f", Upload: file}); err != nil {
+			t.Errorf("owner %q: got %v, want a job accepted after its upload", owner, err)
+		}
+	}
+}
+
+func TestMargin_inputBesideAnotherStopsEarly(t *testing.T) {
+	t.Parallel()
+	for owner, c := range map[string]struct {
+		limit int
+		stop  string
+	}{"": {marginRoom, "960 KiB"}, "ann": {marginShare, "245,760"}} {
+		s := newMarginStore(t, marginRoom, disk.Space{Total: roomyDisk, Free: roomyDisk})
+		const first = 5000
+		jobstest.Must(s.submit(owner, first))
+
+		left := c.limit/16*15 - first
+		_, err := s.submit(owner, left+1)
+		if !jobs.IsNoRoom(err) || !strings.Contains(err.Error(), "new inputs stop at "+c.stop) || strings.Contains(err.Error(), "wait") {
+			t.Errorf("owner %q: got %v, want a refusal at %s that does not advise waiting", owner, err, c.stop)
+		}
+		if _, err := s.submit(owner, left); err != nil {
+			t.Errorf("owner %q: got %v, want room up to the margin", owner, err)
+		}
+	}
+}
+
+func TestCheckReserve_outputMayReplaceOnlyAnInputThatItFrees(t *testing.T) {
+	t.Parallel()
+	const size = marginShare * 3 / 4
+	for name, c := range map[string]struct {
+		prepare func(*marginStore, *Upload)
+		output  int
+		want    jobs.Code
+	}{
+		"as large":       {func(*marginStore, *Upload) {}, size, ""},
+		"larger":         {func(*marginStore, *Upload) {}, size + 1, jobs.CodeDiskFull},
+		"shared input":   {func(s *marginStore, u *Upload) { jobstest.Must(s.submitUpload("ann", u)) }, size, jobs.CodeDiskFull},
+		"pending upload": {func(s *marginStore, u *Upload) { jobstest.Check(s.t, s.Blobs.KeepUpload(s.t.Context(), "ann", u)) }, size, jobs.CodeDiskFull},
+	} {
+		s := newMarginStore(t, marginRoom, disk.Space{Total: roomyDisk, Free: roomyDisk})
+		input := jobstest.Must(s.Blobs.Upload(t.Context(), s.newBlob(size), roomyDisk))
+		id := jobstest.Must(s.submitUpload("ann", input))
+		c.prepare(s, input)
+		input.Release()
+		jobstest.Must(s.submit("", marginRoom*19/32)) // reaches the last quarter
+
+		if err := s.complete(id, c.output); jobs.CodeOf(err) != c.want {
+			t.Errorf("%s: got %v, want the code %q", name, err, c.want)
+		}
+	}
+}
