@@ -134,6 +134,7 @@ type fetchResult struct {
 func (f *follower) followOnce(ctx context.Context, addr string) error {
 	sizer := chunkSizer{oldRows: wire.MaxChunkRows, lastLocal: f.core.out.newestToSend()}
 	got := f.fetch(ctx, addr, f.core.Ask())
+	maxRows := got.req.Rows // 1 after a failed commit; it grows by steps, since a full disk may fit only small chunks
 	for {
 		if got.err != nil {
 			return got.err
@@ -155,7 +156,8 @@ func (f *follower) followOnce(ctx context.Context, addr string) error {
 			prefetch.Cursor = c.Next
 
 			rows, isProbe := sizer.next(f.now(), &c, f.core.out.newestToSend())
-			prefetch.Rows = min(prefetch.Rows, rows)
+			maxRows = min(2*maxRows, wire.MaxChunkRows)
+			prefetch.Rows = min(prefetch.Rows, rows, maxRows)
 			go func() {
 				result := f.fetch(ctx, addr, prefetch)
 				result.isProbe = isProbe

@@ -38,11 +38,8 @@ func (u *Upload) Release() { u.held.Release() }
 
 // Upload receives a blob of at most max bytes, for the purpose in ctx. The caller must release the result.
 func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, error) {
-	if err := s.WriteError(); err != nil {
+	if err := s.checkUpload(purpose.Of(ctx)); err != nil {
 		return nil, err
-	}
-	if full := s.disk.usage().Full; full != nil {
-		return nil, full
 	}
 	h, err := s.files.Receive(ctx, r, max)
 	if err != nil {
@@ -57,15 +54,22 @@ func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, er
 	return &Upload{h}, nil
 }
 
+// checkUpload returns an error if the database can take no blob for the purpose p.
+func (s *Blobs) checkUpload(p purpose.Purpose) error {
+	if err := s.WriteError(); err != nil {
+		return err
+	}
+	if p == purpose.Output {
+		return s.Disk().NoOutputs
+	}
+	return s.Disk().Full
+}
+
 // AdoptFiles is Upload for outputs in local files that the store may take over without copying. It returns
 // an upload or an error for each name.
 func (s *Blobs) AdoptFiles(ctx context.Context, names []string, max int64) ([]jobs.Upload, []error) {
 	uploads := make([]jobs.Upload, len(names))
-	err := s.WriteError()
-	if full := s.disk.usage().Full; err == nil && full != nil {
-		err = full
-	}
-	if err != nil {
+	if err := s.checkUpload(purpose.Output); err != nil {
 		return uploads, slices.Repeat([]error{err}, len(names))
 	}
 	held, errs := s.files.Adopt(ctx, names, max)

@@ -26,7 +26,6 @@ const (
 //
 // After each transaction, other writes get the writer for as long as it took. Work has fallen behind if it is
 // slower than BackgroundPace or than the new jobs, or if the disk is full. It then takes larger steps, without rest.
-// The free space limits each step; see makeRoom.
 func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(*writer, []int64) (int, error)) (int, error) {
 	start, insertedBefore := time.Now(), s.inserted.Load()
 	changed, maxRows := 0, bulkRows
@@ -45,7 +44,7 @@ func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(
 		}
 
 		size := min(max(arrears, BackgroundRows), maxRows, len(rows)-done)
-		size = s.makeRoom(ctx, size)
+		size = s.yieldToReader(ctx, size)
 		if err := ctx.Err(); err != nil {
 			return changed, err
 		}
@@ -58,7 +57,6 @@ func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(
 			return err
 		})
 		if jobs.CodeOf(err) == jobs.CodeDiskFull && size > 1 { // even a deletion needs room in the WAL
-			s.truncateWAL(ctx)
 			maxRows = max(size/10, 1)
 			continue
 		}
@@ -73,22 +71,22 @@ func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(
 	return changed, nil
 }
 
-// makeRoom returns how many of n rows the next transaction may change, and at least one. If the disk has no room for a
-// normal step, makeRoom truncates the WAL, and pauses if a reader prevents that.
+// yieldToReader returns how many of n rows the next transaction may change, and at least one.
 //
-// A checkpoint may extend the database file by the size of the WAL, so that much space must stay free. Otherwise the
-// disk stays full: only a checkpoint frees the WAL, even of a transaction that was rolled back.
-func (s *core) makeRoom(ctx context.Context, n int) int {
+// While a reader, such as a backup, holds the WAL, a deletion frees nothing and only adds to the WAL. So it may take
+// half of the room above the reserve, and then pauses. The other half is for new jobs.
+func (s *core) yieldToReader(ctx context.Context, n int) int {
 	space, err := s.disk.stat(s.dir)
 	if err != nil {
 		return n
 	}
-
-	fitting := int((space.Free - s.disk.walBytes()) / walBytesPerRow)
-	if fitting < BackgroundRows {
-		if isHeld := s.truncateWAL(ctx); isHeld {
-			_ = ctxtime.Sleep(ctx, truncateInterval) // each try blocks all writes, and a backup may take long
-		}
+	if fitting := int((space.Free - space.Reserve() - s.disk.walBytes()) / walBytesPerRow); fitting >= BackgroundRows {
+		return min(fitting, n)
 	}
-	return min(max(fitting, 1), n)
+
+	if isHeld := s.truncateWAL(ctx); !isHeld {
+		return n
+	}
+	_ = ctxtime.Sleep(ctx, truncateInterval) // each try blocks all writes, and a backup may take long
+	return 1
 }

@@ -24,7 +24,6 @@ func TestChangeInBackground_restsUnlessItMustHurry(t *testing.T) {
 		"a slow disk":  {1 << 30, 10, 30 * time.Millisecond, []int{32, 60, 60, 8}, 0},
 		"a flood":      {1 << 30, 80, time.Millisecond, []int{32, 68, 60}, 0},
 		"a full disk":  {100 << 20, 0, time.Millisecond, []int{160}, 0},
-		"little room":  {70*walBytesPerRow + walBytesPerRow/2, 0, time.Millisecond, []int{70, 70, 20}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -58,7 +57,7 @@ func TestChangeInBackground_restsUnlessItMustHurry(t *testing.T) {
 	}
 }
 
-func TestMakeRoom_pausesOnlyIfRoomIsShortAndAReaderHoldsTheWAL(t *testing.T) {
+func TestYieldToReader_pausesOnlyIfRoomIsShortAndAReaderHoldsTheWAL(t *testing.T) {
 	for _, c := range []struct {
 		roomInRows        int64
 		hasReader         bool
@@ -67,15 +66,17 @@ func TestMakeRoom_pausesOnlyIfRoomIsShortAndAReaderHoldsTheWAL(t *testing.T) {
 	}{
 		{roomInRows: 1000, hasReader: true, rows: 100},
 		{roomInRows: BackgroundRows, hasReader: true, rows: BackgroundRows},
-		{roomInRows: 5, rows: 5, truncates: true},
-		{roomInRows: 0, rows: 1, truncates: true},
+		{roomInRows: 5, rows: 100, truncates: true},
+		{roomInRows: 5, hasReader: true, rows: 1, pauses: true},
 		{roomInRows: 0, hasReader: true, rows: 1, pauses: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, dir := t.Context(), t.TempDir()
 			walBytes := func() int64 { return datadir.FileSize(dir, datadir.Database+"-wal") }
 			stat := func(string) (disk.Space, error) {
-				return disk.Space{Free: walBytes() + c.roomInRows*walBytesPerRow, Total: 1 << 30}, nil
+				space := disk.Space{Total: 1 << 30}
+				space.Free = space.Reserve() + walBytes() + c.roomInRows*walBytesPerRow
+				return space, nil
 			}
 			s := jobstest.Must(Open(ctx, dir, Options{Node: "a", StatDisk: stat}))
 			defer s.Close()
@@ -88,7 +89,7 @@ func TestMakeRoom_pausesOnlyIfRoomIsShortAndAReaderHoldsTheWAL(t *testing.T) {
 			jobstest.Check(t, s.Replica.SetPeer(ctx, "b", "", ""))
 
 			began := time.Now()
-			rows := s.makeRoom(ctx, 100)
+			rows := s.yieldToReader(ctx, 100)
 			hasPaused := time.Since(began) >= truncateInterval
 			if rows != c.rows || (walBytes() == 0) != c.truncates || hasPaused != c.pauses {
 				t.Errorf("%+v: got %d rows after %v, and a WAL of %d bytes", c, rows, time.Since(began), walBytes())

@@ -23,10 +23,16 @@ type Disk struct {
 	StoreBytes, WALBytes, FreeBytes int64
 	// Full is why new jobs are rejected, nil if they are not.
 	Full error
+	// NoOutputs is why even outputs that fit in their rows are rejected, nil if they are not. They may exceed
+	// Limits.StoreBytes, and use the first quarter of the disk's reserve.
+	NoOutputs error
 	// Short means that half of the disk's reserve is used up too. Until then a full node still stores its peer's rows,
 	// without which the two cannot agree to delete anything.
 	Short bool
 }
+
+var errNoRoomForOutputs = jobs.Errorf(jobs.CodeDiskFull,
+	"the disk is full, and so is the room that it keeps for outputs; free some space, delete outputs (DELETE /v1/jobs/ID/output), or purge jobs").Retry(fullRetryAfter)
 
 // diskWatch caches the disk usage.
 type diskWatch struct {
@@ -62,18 +68,21 @@ func (d *diskWatch) read() Disk {
 	k.FreeBytes = space.Free
 	reserve := space.Reserve()
 	exceedsLimit := d.limit > 0 && k.StoreBytes+k.WALBytes > d.limit
-	if !exceedsLimit && space.Free-k.WALBytes >= reserve {
+	if !exceedsLimit && space.Free >= reserve {
 		return k // saves the query
 	}
-	reusable := k.StoreBytes - d.usedBytes() // negative if the next checkpoint will extend the file
+
+	reusable := max(k.StoreBytes-d.usedBytes(), 0)
 	switch {
 	case space.IsFull(reusable):
-		free := max(space.Free+min(reusable, 0), 0)
-		k.Short = free < reserve/2
+		k.Short = space.Free < reserve/2
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full: %d MiB are free and %d MiB are kept for results; free some space; reads still work",
-			free>>20, (reserve+1<<20-1)>>20).Retry(fullRetryAfter)
+			space.Free>>20, (reserve+1<<20-1)>>20).Retry(fullRetryAfter)
+		if quarter := reserve / 4; space.Free+min(reusable, quarter) < reserve-quarter {
+			k.NoOutputs = errNoRoomForOutputs
+		}
 	case exceedsLimit && k.StoreBytes+k.WALBytes-reusable > d.limit:
-		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the database has reached its limit: it takes %d bytes, the limit is %d; raise --max-store-bytes, or wait for retention",
+		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the database has reached its limit: it takes %d bytes, the limit is %d; raise --max-store-bytes, purge jobs, or shorten --retention",
 			k.StoreBytes+k.WALBytes, d.limit).Retry(fullRetryAfter)
 	}
 	return k

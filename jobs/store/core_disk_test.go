@@ -18,24 +18,28 @@ func TestDisk_countsFreePagesForHalfOfTheReserve(t *testing.T) {
 		}
 	}
 	for _, c := range []struct {
-		free, reusable              int64
-		refusesClients, refusesPeer bool
+		free, reusable                              int64
+		refusesClients, refusesOutputs, refusesPeer bool
 	}{
-		{100, 0, false, false},
-		{99, 0, true, false},
-		{60, 39, true, false},
-		{60, 40, false, false},
-		{50, 900, false, false},
-		{49, 900, true, true},
-		{300, -201, true, false}, // the WAL holds pages beyond the end of the file
-		{300, -251, true, true},
+		{100, 0, false, false, false},
+		{99, 0, true, false, false},
+		{75, 0, true, false, false},
+		{74, 0, true, true, false},
+		{60, 14, true, true, false},
+		{60, 15, true, false, false},
+		{60, 39, true, false, false},
+		{60, 40, false, false, false},
+		{50, 0, true, true, false},
+		{50, 900, false, false, false},
+		{49, 900, true, true, true},
 	} {
 		d := diskWatch{
 			dir:       dir,
 			stat:      func(string) (disk.Space, error) { return disk.Space{Free: c.free, Total: totalBytes}, nil },
 			usedBytes: func() int64 { return fileBytes - c.reusable },
 		}
-		if got := d.read(); (got.Full != nil) != c.refusesClients || got.Short != c.refusesPeer {
+		got := d.read()
+		if (got.Full != nil) != c.refusesClients || (got.NoOutputs != nil) != c.refusesOutputs || got.Short != c.refusesPeer {
 			t.Errorf("%+v: got %+v", c, got)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 // walWriter checkpoints and truncates the WAL between transactions.
 type walWriter struct {
 	db         *writeConn
+	grower     *fileGrower
+	disk       *diskWatch
 	opt        *Options
 	isWritable func() bool
 	fail       func(error)
@@ -33,23 +35,33 @@ func (w *walWriter) checkpoint(ctx context.Context) {
 	if w.pagesLeft > 0 || !w.isWritable() {
 		return
 	}
-	var busy, pages, moved int
-	err = w.db.stmts.walSize.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
+
+	pages, moved, err := w.db.walSize()
 	if err == nil {
 		w.pagesLeft = w.checkpointAt - pages
 	}
 	if err == nil && pages >= w.checkpointAt && pages > moved {
-		err = w.db.stmts.checkpointWAL.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
+		err = w.passiveCheckpoint(ctx)
 	}
 	if err == nil && pages >= restartAt*w.checkpointAt {
 		err = w.restart(ctx)
 	}
+
 	switch {
 	case err != nil && isFatal(err):
 		w.fail(translateError("checkpoint the WAL", err))
 	case err != nil:
 		w.opt.Log.Warn("WAL not moved into the database, will be retried", "err", err)
 	}
+}
+
+// passiveCheckpoint moves the pages that no reader needs.
+func (w *walWriter) passiveCheckpoint(ctx context.Context) error {
+	if err := w.grower.growForCheckpoint(); err != nil {
+		return err
+	}
+	var busy, pages, moved int
+	return w.db.stmts.checkpointWAL.QueryRowContext(ctx).Scan(&busy, &pages, &moved)
 }
 
 // restartAt is the WAL size, as a multiple of checkpointAt, from which a checkpoint waits for readers. With
@@ -69,6 +81,9 @@ func (w *walWriter) restart(ctx context.Context) error {
 
 // blockingCheckpoint runs a checkpoint in a mode that waits for readers, but waits only briefly.
 func (w *walWriter) blockingCheckpoint(ctx context.Context, mode string) (busy int, err error) {
+	if err := w.grower.growForCheckpoint(); err != nil {
+		return 0, err
+	}
 	var pages, moved int
 	err = w.db.withShortTimeout(ctx, func() error {
 		return w.db.conn.QueryRowContext(ctx, "PRAGMA wal_checkpoint("+mode+")").Scan(&busy, &pages, &moved)
@@ -76,10 +91,30 @@ func (w *walWriter) blockingCheckpoint(ctx context.Context, mode string) (busy i
 	return busy, err
 }
 
+// truncateIfDue truncates a WAL that may hold purged data, or that takes too much of the disk's reserve.
 func (w *walWriter) truncateIfDue(ctx context.Context) {
-	if w.hasPurged && !time.Now().Before(w.truncateAfter) {
+	if w.hasPurged || w.crowdsReserve() {
+		w.truncateUnlessHeld(ctx)
+	}
+}
+
+// truncateUnlessHeld truncates the WAL, unless a try has failed within truncateInterval.
+func (w *walWriter) truncateUnlessHeld(ctx context.Context) {
+	if !time.Now().Before(w.truncateAfter) {
 		w.truncate(ctx)
 	}
+}
+
+// walShareDivisor limits the WAL to a part of the reserve, so that it does not take the outputs' quarter.
+const walShareDivisor = 16
+
+// crowdsReserve reports whether the reserve is in use, and the WAL exceeds its part of it.
+func (w *walWriter) crowdsReserve() bool {
+	if w.grower.isRoomy() {
+		return false
+	}
+	space, err := w.disk.stat(w.disk.dir)
+	return err == nil && space.Free < space.Reserve() && w.disk.walBytes() > space.Reserve()/walShareDivisor
 }
 
 // truncate moves the WAL into the database and truncates the WAL, so that neither holds data
@@ -93,10 +128,11 @@ func (w *walWriter) truncate(ctx context.Context) (isHeld bool) {
 	switch {
 	case err != nil && isFatal(err):
 		w.fail(translateError("truncate the WAL", err))
-	case !w.hasPurged:
 	case err != nil || busy != 0:
 		w.truncateAfter = time.Now().Add(truncateInterval)
-		w.opt.Log.Warn("WAL not truncated after a purge, will be retried", "busy", busy, "err", err)
+		if w.hasPurged {
+			w.opt.Log.Warn("WAL not truncated after a purge, will be retried", "busy", busy, "err", err)
+		}
 	default:
 		w.hasPurged = false
 	}

@@ -14,8 +14,8 @@ func TestCheckpoint_runsAsSoonAsTheWALHasGrown(t *testing.T) {
 	f.w.wal.checkpointAt, f.w.wal.pagesLeft = checkpointAt, 0
 	for id := range byte(100) {
 		jobstest.Must(f.TaskTable.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{2, id}, Action: jobs.Action{Kind: "k"}}}))
-		var busy, pages, moved int
-		jobstest.Check(f.t, f.w.db.stmts.walSize.QueryRowContext(t.Context()).Scan(&busy, &pages, &moved))
+		pages, moved, err := f.w.db.walSize()
+		jobstest.Check(f.t, err)
 		if pages >= checkpointAt && moved < pages {
 			t.Fatalf("after %d commits the WAL has %d pages, of which %d are in the database", id+1, pages, moved)
 		}

@@ -60,6 +60,7 @@ type writer struct {
 	s *Store
 
 	db      *writeConn
+	grower  *fileGrower
 	wal     *walWriter
 	peer    *peerWriter
 	tallies *tallyWriter
@@ -92,7 +93,8 @@ type txCache interface {
 
 func newWriter(s *Store) *writer {
 	w := &writer{s: s, db: &writeConn{byQuery: map[string]*sql.Stmt{}}}
-	w.wal = &walWriter{db: w.db, opt: &s.opt, isWritable: s.isWritable, fail: s.fail}
+	w.grower = &fileGrower{db: w.db, disk: &s.disk, checkOwner: s.checkOwner}
+	w.wal = &walWriter{db: w.db, grower: w.grower, disk: &s.disk, opt: &s.opt, isWritable: s.isWritable, fail: s.fail}
 	w.peer = &peerWriter{db: w.db, opt: &s.opt, peerClock: &s.Leases.peerClock, published: &s.reading}
 	w.tallies = &tallyWriter{db: w.db}
 	w.kinds = &kindWriter{db: w.db, opt: &s.opt, list: &s.kindList, registryVersion: &s.registryVersion}
@@ -315,7 +317,7 @@ func (s *core) commitBatch(batch []*op) {
 	if err == nil {
 		err = s.w.transact(batch)
 	}
-	affectsAllOps := s.Err() != nil || errors.Is(err, errMoved) || isLocked(err) || jobs.CodeOf(err) == jobs.CodeDiskFull
+	affectsAllOps := s.Err() != nil || errors.Is(err, errMoved) || isLocked(err)
 	if err != nil && len(batch) > 1 && !affectsAllOps {
 		defer s.w.wal.checkpoint(context.Background())
 		for _, o := range batch {
@@ -370,6 +372,9 @@ func (w *writer) rollback(ctx context.Context, cause error) error {
 	if isFatal(cause) {
 		w.s.fail(err)
 	}
+	if isDiskFull(cause) { // even a transaction that was rolled back leaves the WAL larger
+		w.wal.truncateUnlessHeld(ctx)
+	}
 	return err
 }
 
@@ -397,6 +402,15 @@ func (w *writer) begin(ctx context.Context) (err error) {
 
 func (w *writer) run(ctx context.Context, batch []*op) error {
 	w.rows.begin()
+	mustGrow := !w.grower.isRoomy()
+	var committed extent
+	if mustGrow {
+		var err error
+		if committed, err = w.grower.measure(); err != nil {
+			return err
+		}
+	}
+
 	if err := w.begin(ctx); err != nil {
 		return err
 	}
@@ -423,6 +437,14 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 			return err
 		}
 	}
+
+	if mustGrow {
+		hasNewJobs := slices.ContainsFunc(batch, func(o *op) bool { return o.kind != opChange })
+		if err := w.grower.growForCommit(committed, hasNewJobs); err != nil {
+			return err
+		}
+	}
+
 	if f := w.s.opt.OnStamp; f != nil && len(w.rows.changed) > 0 {
 		f(w.rows.changed)
 	}

@@ -13,7 +13,8 @@
 // After an I/O error of the disk or a sign of damage the store rejects every
 // call and Run returns the error: a file is not trusted again after a failed
 // fsync. A full disk is not fatal: the write is rejected, reads continue, and
-// writes work again when there is room.
+// writes work again when there is room. A checkpoint needs no free space; see
+// fileGrower.
 //
 // A purge erases data physically: afterwards neither the database nor the WAL holds a value of the job, in
 // used or unused space. While another process holds an old snapshot of the file, or a large file is checked
@@ -62,6 +63,7 @@
 //	core_cursor.go             encodes the cursors that clients get
 //	core_disk.go               free space and the size limit
 //	core_location.go           detects a deleted or replaced database
+//	core_growth.go             extends the database file ahead of checkpoints
 //	core_wal.go                checkpoints and truncates the WAL
 //	core_scrub.go              erases the remains of purged jobs
 //	core_timing.go             the histogram of commit times

@@ -29,6 +29,9 @@ const (
 // errFailed is returned to callers after a fatal error, and wraps the cause for the log.
 var errFailed = jobs.Errorf(jobs.CodeUnavailable, "the disk failed or the database is damaged: this node is stopping; use the other node").Retry(fullRetryAfter)
 
+// errDiskFull is returned to callers if a commit lacks space.
+var errDiskFull = jobs.Errorf(jobs.CodeDiskFull, "the disk is full: nothing was written; free some space; reads still work").Retry(fullRetryAfter)
+
 // errLocked is returned to callers while another process holds SQLite's write lock.
 var errLocked = jobs.Errorf(jobs.CodeBusy, "the database is locked by another process, such as sqlite3 in a transaction: nothing was written; reads still work").Retry(busyRetryAfter)
 
@@ -58,13 +61,13 @@ func isFatal(err error) bool {
 	case codeCorrupt, codeNotADB, codeReadOnly:
 		return true
 	}
-	return false
+	return errors.Is(err, errGrowth)
 }
 
 // isDiskFull reports whether err means that the disk or the database is full.
 func isDiskFull(err error) bool {
 	code := sqliteCode(err)
-	return code&0xff == codeFull || code == codeIOErrShmSize
+	return code&0xff == codeFull || code == codeIOErrShmSize || errors.Is(err, errDiskFull)
 }
 
 // isLocked reports whether err means that another connection holds a lock. The store has one writing
@@ -78,7 +81,7 @@ func translateError(doing string, err error) error {
 	}
 	switch {
 	case isDiskFull(err):
-		return jobs.Errorf(jobs.CodeDiskFull, "the disk is full: nothing was written; free some space; reads still work").Retry(fullRetryAfter)
+		return errDiskFull
 	case isLocked(err):
 		return fmt.Errorf("%s: %w: %w", doing, errLocked, err)
 	case isFatal(err):

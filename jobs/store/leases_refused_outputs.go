@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/content"
 )
 
 const (
@@ -81,6 +82,9 @@ func (s *Leases) RecordRefusal(ctx context.Context, ticket string, size int64, r
 }
 
 func (s *Leases) hasRoom(size int64) bool {
+	if size > 0 && size <= content.SmallBytes {
+		return s.Disk().NoOutputs == nil
+	}
 	room, err := s.blobs.Room()
 	return err != nil || size <= room
 }

@@ -54,7 +54,7 @@ func (s *core) Compact(ctx context.Context) error {
 // backups cannot.
 func (s *core) Reclaim(ctx context.Context) error {
 	isWALTooLarge := s.disk.limit > 0 && s.disk.walBytes() > s.disk.limit/2
-	if s.Disk().Short || isWALTooLarge {
+	if s.Disk().Full != nil || isWALTooLarge {
 		s.truncateWAL(ctx)
 	}
 	if err := s.ReleasePages(ctx); err != nil {

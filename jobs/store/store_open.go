@@ -160,11 +160,12 @@ func isNewDatabase(dir string) bool {
 
 func (s *Store) open(ctx context.Context) error {
 	path := filepath.Join(s.dir, datadir.Database)
-	if f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600); err != nil {
-		return fmt.Errorf("open database: %w", err)
-	} else if err := f.Close(); err != nil { // close it now: once SQLite has opened the file, a close would drop its POSIX locks
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o600)
+	if err != nil {
 		return fmt.Errorf("open database: %w", err)
 	}
+	s.w.grower.file = file
+
 	// A new file, and a new directory, must survive a power loss; SQLite syncs
 	// the directory only for the WAL.
 	for _, d := range []string{s.dir, filepath.Dir(s.dir)} {
@@ -302,6 +303,15 @@ func (w *writer) start(ctx context.Context, path string, version int) error {
 	if _, err := w.db.conn.ExecContext(ctx, "PRAGMA wal_autocheckpoint = 0"); err != nil { // see checkpoint
 		return wrapOpenError(path, err)
 	}
+	if err := w.db.scan(&w.grower.pageBytes, "PRAGMA page_size"); err != nil {
+		return wrapOpenError(path, err)
+	}
+
+	w.wal.truncateIfDue(ctx) // after a kill, the WAL may hold all free space
+	if err := w.s.Err(); err != nil {
+		return err
+	}
+
 	for _, step := range []func(context.Context) error{
 		func(ctx context.Context) error { return w.migrate(ctx, version) },
 		w.db.prepare,
@@ -425,6 +435,9 @@ func (s *Store) closeFiles() error {
 	}
 	if s.w.db.pool != nil {
 		errs = append(errs, s.w.db.pool.Close())
+	}
+	if s.w.grower.file != nil { // last, since it drops SQLite's POSIX locks
+		errs = append(errs, s.w.grower.file.Close())
 	}
 	return errors.Join(append(errs, durable.Release(s.lock))...)
 }

@@ -266,18 +266,32 @@ func (a *action) skip(why error) {
 // so it does not rest, and it takes larger steps if commits are slow.
 func (b *Browser) applyPage(ctx context.Context, a *action, ids []jobs.ID) error {
 	if a.Do == api.DoPurge || len(ids) == 0 { // each commit of a purge scans the whole file
-		return b.applyCommit(ctx, a, ids)
+		return b.applyOrHalve(ctx, a, ids)
 	}
 	for len(ids) > 0 {
 		size := min(max(int(a.commitTime/store.BackgroundPace), store.BackgroundRows), len(ids))
 		began := time.Now()
-		if err := b.applyCommit(ctx, a, ids[:size]); err != nil {
+		if err := b.applyOrHalve(ctx, a, ids[:size]); err != nil {
 			return err
 		}
 		a.commitTime = time.Since(began)
 		ids = ids[size:]
 	}
 	return nil
+}
+
+// applyOrHalve splits a commit that does not fit on the disk. Even a purge needs room in the WAL.
+func (b *Browser) applyOrHalve(ctx context.Context, a *action, ids []jobs.ID) error {
+	err := b.applyCommit(ctx, a, ids)
+	if jobs.CodeOf(err) != jobs.CodeDiskFull || len(ids) < 2 || !a.endsJobs() {
+		return err
+	}
+
+	half := len(ids) / 2
+	if err := b.applyOrHalve(ctx, a, ids[:half]); err != nil {
+		return err
+	}
+	return b.applyOrHalve(ctx, a, ids[half:])
 }
 
 func (b *Browser) applyCommit(ctx context.Context, a *action, ids []jobs.ID) (err error) {

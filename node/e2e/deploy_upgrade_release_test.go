@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -91,6 +93,25 @@ func TestUpgrade_lastReleaseFinishesTheWorkAfterARollback(t *testing.T) {
 	p.beginWork("upgraded", releaseFeatures)
 	p.install("a", released)
 	p.install("b", released)
+	p.finishWork()
+}
+
+// A node appends zeros to its database before a commit, and a kill may leave them there.
+func TestUpgrade_lastReleaseOpensADatabaseWithAppendedZeros(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	released := buildCommit(t, lastRelease)
+	p := newReleasePair(t, map[string]string{}, "--keep-inputs")
+	p.beginWork("upgraded", features{"empty": releaseFeatures["empty"]})
+	p.a.Kill()
+
+	file := jobstest.Must(os.OpenFile(filepath.Join(p.a.Dir, "workmanager.db"), os.O_WRONLY|os.O_APPEND, 0))
+	jobstest.Must(file.Write(make([]byte, 4<<20+1000)))
+	jobstest.Check(t, file.Close())
+
+	p.closed.builds["a"] = released
+	p.a.Node = p.as("client", p.closed.up("a"))
+	p.awaitRedundant()
 	p.finishWork()
 }
 

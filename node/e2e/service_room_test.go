@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
@@ -302,4 +303,44 @@ func TestDisk_otherFilesDoNotHideAStuckPeer(t *testing.T) {
 
 	p.b = p.start("b")
 	p.awaitAdvice("node b cannot store replicated jobs")
+}
+
+// The purge overwrites more than the disk has room for in the WAL, at this node and then at its peer.
+//
+// Guarantee: full-disks.
+func TestDisk_purgeOfLargeJobsFreesAFullPair(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const count = 300
+	p := newSmallPair(t, "size=96m")
+	p.submit("operator", &client.Task{Kind: "large", Args: []string{strings.Repeat("x", 60_000)}}, make([]int, count)...)
+	p.awaitHealthy()
+	for _, n := range []*harness.Node{p.a, p.b} {
+		n.Stop() // empties the WAL
+	}
+	for _, name := range []string{"a", "b"} {
+		mnt := filepath.Join(p.data, name)
+		space := jobstest.Must(disk.Stat(p.ns.path(mnt)))
+		jobstest.Check(t, p.ns.run("fallocate", "-l", fmt.Sprint(space.Free-space.Reserve()), filepath.Join(mnt, "other")))
+	}
+	p.a, p.b = p.start("a"), p.start("b")
+	harness.Poll(t, convergeTimeout, "the nodes are full and in sync", func() string {
+		if s := p.status(p.a); s.Writable || !s.Peer.InStep {
+			return fmt.Sprintf("writable: %v, peer: %+v", s.Writable, s.Peer)
+		}
+		return ""
+	})
+
+	if out := p.command(p.a, "job", "cancel", "--purge", "--kind", "large"); out != "" {
+		t.Fatal(out)
+	}
+	for _, n := range []*harness.Node{p.a, p.b} {
+		harness.Poll(t, convergeTimeout, n.Name+" has purged all jobs", func() string {
+			if s := p.status(n); s.AllKinds.Jobs.Cancelled != count || !s.Writable {
+				return fmt.Sprintf("%+v, write problem: %s", s.AllKinds.Jobs, s.WriteProblem)
+			}
+			return ""
+		})
+	}
+	p.run("operator", 100)
 }

@@ -192,7 +192,6 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 		return nil
 	}
 
-	in.Space.Free -= max(in.Used-st.StoreBytes, 0) // the next checkpoint extends the file
 	if !start.IsZero() {
 		in.age = st.Now.Sub(start)
 	}
@@ -209,7 +208,10 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 		in.remedy = "start or replace that node"
 	case all.Queued > all.Completed+all.Failed+all.Cancelled:
 		in.held = "most jobs are still queued"
-		in.remedy = "add workers"
+		freesRoomSoon := st.Writable || in.obstacle == "" // otherwise completed jobs stay for the whole retention
+		if freesRoomSoon && st.AllKinds.RefusedOutputs == 0 {
+			in.remedy = "add workers"
+		}
 	case in.isPaired && in.age-in.retention > in.retention/4+time.Hour:
 		in.held = PeerName(&st.Peer) + " has a longer --retention, or is not in sync"
 		in.remedy = "give the nodes the same --retention and let them sync"

@@ -1,0 +1,145 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+)
+
+const (
+	// roomyBytes is the free space above which the file grows only before a checkpoint. It holds the largest
+	// transaction twice.
+	roomyBytes = 512 << 20
+	// minWALRoom is the space that the file leaves for the WAL, unless a quarter of the disk's reserve is less.
+	minWALRoom = 8 << 20
+	// lockPageBytes bounds the page that SQLite reserves for file locks, and never writes.
+	lockPageBytes = 64 << 10
+	// appendBytes is the size of each write. A WAL that a reader holds may add gigabytes.
+	appendBytes = 1 << 20
+)
+
+// errGrowth wraps the fatal errors of a fileGrower.
+var errGrowth = errors.New("cannot extend the database file")
+
+// fileGrower appends zeros to the database file for the pages that only the WAL has. A checkpoint then needs no free
+// space, so the WAL can be emptied even on a full disk. SQLite ignores what lies beyond its last page.
+//
+// Counting the bytes instead would not protect them from backups and other files. Nor would fallocate without a change
+// of size, since each complete checkpoint truncates the file.
+type fileGrower struct {
+	db         *writeConn
+	disk       *diskWatch
+	checkOwner func() error
+
+	file       *os.File // opened with O_APPEND; closing it would drop SQLite's POSIX locks
+	pageBytes  int64
+	roomyUntil time.Time
+}
+
+// extent describes the committed database, in bytes.
+type extent struct {
+	size  int64
+	inWAL int64 // the most that the file may lack
+}
+
+// isRoomy reports whether a commit can leave the growth to the next checkpoint.
+func (g *fileGrower) isRoomy() bool {
+	now := time.Now()
+	if now.Before(g.roomyUntil) {
+		return true
+	}
+	if space, err := g.disk.stat(g.disk.dir); err == nil && space.Free < roomyBytes {
+		return false
+	}
+	g.roomyUntil = now.Add(diskReadInterval)
+	return true
+}
+
+// size returns the size of the database, including the open transaction.
+func (g *fileGrower) size() (int64, error) {
+	var pages int64
+	err := g.db.scan(&pages, "PRAGMA page_count")
+	return pages * g.pageBytes, err
+}
+
+// measure must be called between transactions.
+func (g *fileGrower) measure() (extent, error) {
+	size, err := g.size()
+	if err != nil {
+		return extent{}, err
+	}
+	frames, _, err := g.db.walSize()
+	return extent{size: size, inWAL: int64(frames)*g.pageBytes + lockPageBytes}, err
+}
+
+// growForCheckpoint must precede every checkpoint. One that a reader limits would otherwise leave holes in the file,
+// which a later one needs space to fill.
+func (g *fileGrower) growForCheckpoint() error {
+	committed, err := g.measure()
+	if err != nil {
+		return err
+	}
+	missing, err := g.missingBytes(committed, committed.size)
+	if err != nil {
+		return err
+	}
+	return g.appendZeros(missing)
+}
+
+// growForCommit makes room for the pages that the open transaction adds, or returns errDiskFull.
+func (g *fileGrower) growForCommit(committed extent, hasNewJobs bool) error {
+	size, err := g.size()
+	if err != nil || size <= committed.size { // a commit that adds no page may free space, so it is always tried
+		return err
+	}
+	missing, err := g.missingBytes(committed, size)
+	if err != nil || missing <= 0 {
+		return err
+	}
+
+	if space, err := g.disk.stat(g.disk.dir); err == nil {
+		keep := min(space.Reserve()/4, minWALRoom)
+		if hasNewJobs { // Disk.Full is checked beforehand, but one large batch must not take the outputs' room
+			keep = space.Reserve() - space.Reserve()/8
+		}
+		keep = max(keep, size-committed.size) // the new pages pass through the WAL
+		if space.Free+g.disk.walBytes()-missing < keep {
+			return errDiskFull
+		}
+	}
+	return g.appendZeros(missing)
+}
+
+// missingBytes returns how much the file lacks of size. It makes the test of SQLite's checkpoint for a truncated file,
+// which would pass after the append.
+func (g *fileGrower) missingBytes(committed extent, size int64) (int64, error) {
+	info, err := g.file.Stat()
+	if err != nil {
+		return 0, fmt.Errorf("%w: %w", errGrowth, err)
+	}
+	if least := committed.size - committed.inWAL; info.Size() < least {
+		return 0, fmt.Errorf("%w: it is damaged, with %d of at least %d bytes", errGrowth, info.Size(), least)
+	}
+	return size - info.Size(), nil
+}
+
+// appendZeros needs no fsync: the checkpoint syncs the file, and zeros that a crash loses are appended again.
+func (g *fileGrower) appendZeros(n int64) error {
+	zeros := make([]byte, min(max(n, 0), appendBytes))
+	for ; n > 0; n -= appendBytes {
+		if err := g.checkOwner(); err != nil {
+			return err
+		}
+
+		_, err := g.file.Write(zeros[:min(n, appendBytes)])
+		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+			return errDiskFull
+		}
+		if err != nil {
+			return fmt.Errorf("%w: %w", errGrowth, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,172 @@
+package store
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"workmanager/jobs"
+	"workmanager/jobs/disk"
+	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store/dbtest"
+	"workmanager/jobs/store/internal/datadir"
+)
+
+// growthFixture is a store on a simulated disk, whose free space follows the sizes of the files.
+type growthFixture struct {
+	*Store
+	t         *testing.T
+	submitted int
+}
+
+func newGrowthFixture(t *testing.T, diskBytes int64) *growthFixture {
+	stat := func(dir string) (disk.Space, error) {
+		used := datadir.FileSize(dir, datadir.Database) + datadir.FileSize(dir, datadir.Database+"-wal")
+		return disk.Space{Free: diskBytes - used, Total: diskBytes}, nil
+	}
+	s := jobstest.Must(Open(t.Context(), dbtest.Dir(t), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", StatDisk: stat}))
+	t.Cleanup(func() { _ = s.Close() }) // some tests damage it
+	return &growthFixture{Store: s, t: t}
+}
+
+// submit commits n jobs of 50 KB in one transaction.
+func (f *growthFixture) submit(n int) error {
+	batch := make([]jobs.Order, n)
+	for i := range batch {
+		batch[i].ID = jobs.ID{1, byte((f.submitted + i) >> 8), byte(f.submitted + i)}
+		batch[i].Action = jobs.Action{Kind: "k", Args: []jobs.Arg{jobs.Arg(strings.Repeat("x", 50_000))}}
+	}
+
+	out, err := f.TaskTable.Submit(f.t.Context(), batch)
+	for _, o := range out {
+		err = errors.Join(err, o.Err)
+	}
+	if err == nil {
+		f.submitted += n
+	}
+	return err
+}
+
+func (f *growthFixture) fileBytes() int64 { return datadir.FileSize(f.dir, datadir.Database) }
+
+func TestGrowth_precedesTheCommitUnlessTheDiskIsRoomy(t *testing.T) {
+	for diskBytes, wantGrowth := range map[int64]bool{roomyBytes: true, 2 * roomyBytes: false} {
+		f := newGrowthFixture(t, diskBytes)
+		jobstest.Check(t, f.submit(10))
+		if hasGrown := f.fileBytes() >= f.usedBytes(); hasGrown != wantGrowth {
+			t.Errorf("disk of %d bytes: got a file of %d bytes for a database of %d", diskBytes, f.fileBytes(), f.usedBytes())
+		}
+	}
+}
+
+func TestGrowth_precedesACheckpointThatAReaderLimits(t *testing.T) {
+	f := newGrowthFixture(t, 2*roomyBytes)
+	jobstest.Check(t, f.submit(1))
+	reader := jobstest.Must(f.read.QueryContext(t.Context(), "SELECT name FROM sqlite_schema"))
+	defer reader.Close()
+	reader.Next()
+
+	jobstest.Check(t, f.submit(100)) // more than a checkpoint's pages
+	if got, want := f.fileBytes(), f.usedBytes(); got != want {
+		t.Errorf("got a file of %d bytes, want %d", got, want)
+	}
+}
+
+func TestGrowth_aLargeBatchLeavesRoomForOutputs(t *testing.T) {
+	f := newGrowthFixture(t, 32<<20)
+	for _, size := range []int{100, 10, 1} {
+		var err error
+		for i := 0; err == nil && i < 20; i++ {
+			err = f.submit(size)
+		}
+		if d := f.disk.read(); jobs.CodeOf(err) != jobs.CodeDiskFull || d.NoOutputs != nil {
+			t.Fatalf("batches of %d jobs: got %v and %+v, want a refusal and room for outputs", size, err, d)
+		}
+	}
+}
+
+func TestGrowth_doesNotHideATruncatedFile(t *testing.T) {
+	for _, diskBytes := range []int64{roomyBytes, 2 * roomyBytes} {
+		f := newGrowthFixture(t, diskBytes)
+		jobstest.Check(t, f.submit(100))
+		f.truncateWAL(t.Context())
+		jobstest.Check(t, f.submit(1)) // the next commit finds all its pages in the WAL
+		truncated := f.fileBytes() / 2
+		jobstest.Check(t, os.Truncate(filepath.Join(f.dir, datadir.Database), truncated))
+
+		_ = f.submit(1) // it fails if the disk is not roomy
+		f.truncateWAL(t.Context())
+		if err := f.Err(); err == nil || !strings.Contains(err.Error(), "it is damaged") || f.fileBytes() != truncated {
+			t.Errorf("disk of %d bytes: got error %v and a file of %d bytes, want damage and %d bytes", diskBytes, err, f.fileBytes(), truncated)
+		}
+	}
+}
+
+func TestGrowth_failedAppendStopsTheStore(t *testing.T) {
+	f := newGrowthFixture(t, roomyBytes)
+	writable := f.w.grower.file
+	defer writable.Close()
+	f.w.grower.file = jobstest.Must(os.Open(writable.Name()))
+
+	err := f.submit(1)
+	if jobs.CodeOf(err) != jobs.CodeUnavailable || !errors.Is(f.Err(), errGrowth) {
+		t.Errorf("got %v and a store with error %v, want both to report a failed disk", err, f.Err())
+	}
+}
+
+// Guarantee: kills.
+func TestGrowth_killBeforeTheCommitLosesNothing(t *testing.T) {
+	for _, walState := range []string{"empty", "in use"} {
+		f := newGrowthFixture(t, roomyBytes)
+		jobstest.Check(t, f.submit(3))
+		if walState == "empty" {
+			f.truncateWAL(t.Context())
+		}
+
+		committed := f.fileBytes()
+		var file, wal []byte
+		f.opt.OnStamp = func([]jobs.Changed) { // runs between the append and the commit
+			file = jobstest.Must(os.ReadFile(filepath.Join(f.dir, datadir.Database)))
+			wal = jobstest.Must(os.ReadFile(filepath.Join(f.dir, datadir.Database+"-wal")))
+		}
+		jobstest.Check(t, f.submit(5))
+		if int64(len(file)) <= committed {
+			t.Fatalf("got a file of %d bytes before the commit, want more than %d", len(file), committed)
+		}
+
+		for _, size := range []int64{committed + 1, committed + 5000, int64(len(file))} { // the append may be partial
+			dir := t.TempDir()
+			jobstest.Check(t, os.WriteFile(filepath.Join(dir, datadir.Database), file[:size], 0o600))
+			jobstest.Check(t, os.WriteFile(filepath.Join(dir, datadir.Database+"-wal"), wal, 0o600))
+			after := &growthFixture{Store: jobstest.Must(Open(t.Context(), dir, Options{Node: "a"})), t: t, submitted: 100}
+			jobstest.Check(t, after.submit(7))
+
+			var verdict string
+			var count int
+			jobstest.Check(t, after.w.db.scan(&verdict, "PRAGMA integrity_check"))
+			jobstest.Check(t, after.w.db.scan(&count, "SELECT count(*) FROM jobs"))
+			if verdict != "ok" || count != 3+7 {
+				t.Errorf("WAL %s, %d bytes appended: got %d jobs and verdict %q, want 10 and ok", walState, size-committed, count, verdict)
+			}
+			jobstest.Check(t, after.Close())
+		}
+	}
+}
+
+func TestCommitBatch_aWriteThatDoesNotFitFailsAlone(t *testing.T) {
+	f := newGrowthFixture(t, 8<<20)
+	var batch []*op
+	for i, size := range []int{100, 16 << 20, 100} {
+		apply := func(w *writer) error { return w.db.exec("INSERT INTO meta (k, v) VALUES (?, zeroblob(?))", i, size) }
+		batch = append(batch, &op{apply: apply, done: make(chan error, 1)})
+	}
+	f.commitBatch(batch)
+
+	got := []error{<-batch[0].done, <-batch[1].done, <-batch[2].done}
+	if want := []error{nil, errDiskFull, nil}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
