@@ -31,6 +31,12 @@ func newDjangoSite(t *testing.T) djangoSite {
 // newDjangoSiteWith uses the Python interpreter that an environment variable names.
 func newDjangoSiteWith(t *testing.T, variable string) djangoSite {
 	t.Helper()
+	return newDjangoSiteAt(t, variable, harness.StartNode(t, t.TempDir(), nil, "--workers", "0"))
+}
+
+// newDjangoSiteAt is like newDjangoSiteWith for a node that is running.
+func newDjangoSiteAt(t *testing.T, variable string, n *harness.Node) djangoSite {
+	t.Helper()
 	python := os.Getenv(variable)
 	if python == "" {
 		t.Skipf("set %s to a Python interpreter with its packages of .ci/tools", variable)
@@ -41,7 +47,7 @@ func newDjangoSiteWith(t *testing.T, variable string) djangoSite {
 			t.Fatal(err)
 		}
 	}
-	return djangoSite{t: t, python: python, dir: dir, node: harness.StartNode(t, t.TempDir(), nil, "--workers", "0")}
+	return djangoSite{t: t, python: python, dir: dir, node: n}
 }
 
 // manage starts a management command. The shell splits args.

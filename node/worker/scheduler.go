@@ -52,6 +52,7 @@ type scheduler struct {
 	isBusy []bool         // whether each slot number is in use; indexed by reservation.number - 1
 	queue  []*reservation // leased jobs without a slot
 	held   int            // leased jobs that have not been reported
+	ended  int            // held jobs that have freed their slots
 
 	evicted    int // jobs that evict has removed from the queue, and that have not been reported
 	generation int // increases when a job has waited too long for a slot
@@ -80,6 +81,7 @@ type reservation struct {
 	isPrefetch bool
 	wasLost    bool          // the lease of the job's previous attempt expired
 	isEvicted  bool          // the job gets no slot, and must be released
+	hasEnded   bool          // the job has freed its slot
 	decided    chan struct{} // closed when slot or isEvicted is set
 	slot       *slot
 	number     int // slot number, counted from 1: the lowest that was free
@@ -102,7 +104,10 @@ func (s *scheduler) prefetchCount() int {
 	if !s.hasBacklog || s.isUnbatched || s.size == 0 {
 		return 0
 	}
-	return min(maxPrefetch, s.streak/2, int(time.Duration(s.resources.Cores)*s.prefetchTime/max(s.mean, 1))/s.jobCores)
+
+	// A short job counts once it is reported, or a worker that cannot report would prefetch ever more.
+	reported := max(s.streak-s.ended, 0)
+	return min(maxPrefetch, reported/2, int(time.Duration(s.resources.Cores)*s.prefetchTime/max(s.mean, 1))/s.jobCores)
 }
 
 // nextRequest returns the lease request to send now, or the zero request if none is due. s.mu is held.
@@ -269,6 +274,8 @@ func (s *scheduler) free(t *reservation, d time.Duration, isSmallSuccess bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.releaseSlot(t)
+	t.hasEnded = true
+	s.ended++
 	s.lastFinish = t.slot.usedAt
 	if isSmallSuccess && !t.wasLost && d <= s.prefetchTime {
 		s.streak++
@@ -279,11 +286,21 @@ func (s *scheduler) free(t *reservation, d time.Duration, isSmallSuccess bool) {
 	s.dispatch()
 }
 
+// markRefused stops prefetching until further reports are accepted.
+func (s *scheduler) markRefused() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.streak = 0
+}
+
 // markReported records that a job has been reported.
 func (s *scheduler) markReported(t *reservation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.held--
+	if t.hasEnded {
+		s.ended--
+	}
 	if t.isEvicted {
 		s.evicted--
 	}

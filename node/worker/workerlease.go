@@ -68,6 +68,9 @@ func (l workerLease) Fail(ctx context.Context, r *exec.Result, reason error) err
 func (l workerLease) report(ctx context.Context, r client.OwnReport, sendAlone func() error) error {
 	r.Lease = l.lease
 	err, _ := l.w.reporter.Do(r) // the first result is this report's error; the batch as a whole never fails
+	if err != nil {
+		l.w.scheduler.markRefused()
+	}
 	return workloop.Resend(ctx, err, sendAlone)
 }
 

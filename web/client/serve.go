@@ -332,7 +332,11 @@ func (p *pool) release(running, leased context.Context, t *Taken) error {
 func (p *pool) report(leased context.Context, r OwnReport, sendAlone func() error) error {
 	pending := &poolReport{r, make(chan error, 1)}
 	p.reports <- pending
-	return workloop.Resend(leased, <-pending.done, sendAlone)
+	err := <-pending.done
+	if err != nil {
+		p.slots.markRefused()
+	}
+	return workloop.Resend(leased, err, sendAlone)
 }
 
 // sendReports sends reports until p.reports is closed. It never waits for a batch to fill: a batch is the reports

@@ -69,7 +69,9 @@ func (s *poolSlots) demand(hasBacklog bool) int {
 	ahead := 0 // jobs to prefetch
 	if hasBacklog {
 		perSlot := int(min(prefetchTime/max(s.meanDuration, 1), maxPrefetch))
-		ahead = min(maxPrefetch, s.shortJobs, cap(s.busy)*perSlot)
+		// A short job counts once it is reported, or a pool that cannot report would prefetch ever more.
+		reported := max(s.shortJobs-(s.unreported-s.unfinished), 0)
+		ahead = min(maxPrefetch, reported, cap(s.busy)*perSlot)
 	} else {
 		s.shortJobs = 0
 	}
@@ -145,6 +147,9 @@ func (s *poolSlots) free(d time.Duration) {
 }
 
 func (s *poolSlots) markReleased() { s.update(func() { s.unstarted-- }) }
+
+// markRefused stops prefetching until further reports are accepted.
+func (s *poolSlots) markRefused() { s.update(func() { s.shortJobs = 0 }) }
 
 func (s *poolSlots) markReported() { s.update(func() { s.unreported-- }) }
 

@@ -2447,7 +2447,7 @@ class Demand {
     this.#slots = slots;
   }
 
-  /** @param {number} seconds How long a job has occupied a slot, or Infinity if it got none. */
+  /** @param {number} seconds How long a job has occupied a slot, or Infinity if it got none or its report was refused. */
   record(seconds) {
     if (seconds > AHEAD_TIME) {
       this.#streak = 0;
@@ -2463,7 +2463,9 @@ class Demand {
    */
   count(unfinished, unreported) {
     if (!this.hasBacklog) this.#streak = 0;
-    const ahead = Math.min(MAX_AHEAD, this.#streak, this.#slots * Math.floor(AHEAD_TIME / this.#mean));
+    // A short job counts once the node has its outcome, or a worker that cannot report would lease ever further ahead.
+    const reported = Math.max(this.#streak - (unreported - unfinished), 0);
+    const ahead = Math.min(MAX_AHEAD, reported, this.#slots * Math.floor(AHEAD_TIME / this.#mean));
     const target = this.#slots + ahead;
     const count = Math.min(target - unfinished, 2 * target - unreported);
     if (count < ahead / 2) return 0; // a larger batch will soon be possible
@@ -2916,6 +2918,7 @@ class Worker {
         await this.#sendReports(batch);
       } catch (error) {
         if (isTooLarge(error) && this.#resendSmaller(batch)) continue;
+        this.#demand.record(Infinity);
         await this.#pauseAfter(error, "report results");
         this.#reports.items.unshift(...batch);
       }
@@ -2938,7 +2941,10 @@ class Worker {
       if (next) again.push({ lease, next });
       else this.#forget(lease);
     }
-    if (again.length > 0) await this.#pause(0.5);
+    if (again.length === 0) return;
+
+    this.#demand.record(Infinity);
+    await this.#pause(0.5);
     for (const { lease, next } of again) this.#report(lease, next);
   }
 

@@ -31,13 +31,20 @@ func IsOutage(err error) bool {
 	return errors.Is(err, ErrUnreachable)
 }
 
-// Send calls send, which delivers a job's report, and repeats it during an outage until ctx is done or maxOutage has
-// passed. If the report were dropped, the job would run again.
+// isNodeFault reports whether a node has responded that it failed to process a request, which may be valid.
+func isNodeFault(err error) bool {
+	e, ok := errors.AsType[*jobs.Error](err)
+	return ok && (e.Code == jobs.CodeInternal || e.Code == jobs.CodeUnavailable || e.Code == jobs.CodeTimeout)
+}
+
+// Send calls send, which delivers a job's report, and repeats it during an outage or a node's fault, until ctx is done
+// or maxOutage has passed. If the report were dropped, the job would run again, and the worker would lease the next.
 func Send(ctx context.Context, send func() error) error {
 	deadline := time.Now().Add(maxOutage)
 	for {
 		err := send()
-		if !IsOutage(err) || time.Now().After(deadline) {
+		mayRecover := IsOutage(err) || isNodeFault(err)
+		if !mayRecover || time.Now().After(deadline) {
 			return err
 		}
 		if ctxtime.Sleep(ctx, time.Second) != nil {

@@ -85,7 +85,7 @@ export class Demand {
     this.#slots = slots;
   }
 
-  /** @param {number} seconds How long a job has occupied a slot, or Infinity if it got none. */
+  /** @param {number} seconds How long a job has occupied a slot, or Infinity if it got none or its report was refused. */
   record(seconds) {
     if (seconds > AHEAD_TIME) {
       this.#streak = 0;
@@ -101,7 +101,9 @@ export class Demand {
    */
   count(unfinished, unreported) {
     if (!this.hasBacklog) this.#streak = 0;
-    const ahead = Math.min(MAX_AHEAD, this.#streak, this.#slots * Math.floor(AHEAD_TIME / this.#mean));
+    // A short job counts once the node has its outcome, or a worker that cannot report would lease ever further ahead.
+    const reported = Math.max(this.#streak - (unreported - unfinished), 0);
+    const ahead = Math.min(MAX_AHEAD, reported, this.#slots * Math.floor(AHEAD_TIME / this.#mean));
     const target = this.#slots + ahead;
     const count = Math.min(target - unfinished, 2 * target - unreported);
     if (count < ahead / 2) return 0; // a larger batch will soon be possible

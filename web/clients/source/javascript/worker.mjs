@@ -427,6 +427,7 @@ export class Worker {
         await this.#sendReports(batch);
       } catch (error) {
         if (isTooLarge(error) && this.#resendSmaller(batch)) continue;
+        this.#demand.record(Infinity);
         await this.#pauseAfter(error, "report results");
         this.#reports.items.unshift(...batch);
       }
@@ -449,7 +450,10 @@ export class Worker {
       if (next) again.push({ lease, next });
       else this.#forget(lease);
     }
-    if (again.length > 0) await this.#pause(0.5);
+    if (again.length === 0) return;
+
+    this.#demand.record(Infinity);
+    await this.#pause(0.5);
     for (const { lease, next } of again) this.#report(lease, next);
   }
 

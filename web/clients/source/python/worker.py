@@ -46,6 +46,7 @@ _FINAL_REPORT_TIMEOUT = 15.0
 _STUCK_LIMIT = 60.0  # work() raises when every slot's handler has outlived its timeout by this long
 
 _MAX_LEASES = 256  # per request
+_LEASES_PER_SLOT = 4  # the slot's job, and those whose reports are in flight or wait for the next request
 _MAX_OUTPUT_WAIT = 600.0  # how long an output is sent again to nodes that have no room
 _RESEND_DELAY = 2.0
 
@@ -84,6 +85,7 @@ class _Worker:
         self._slots: set[_Lease] = set()  # a cancelled handler keeps its slot until it returns
         self._running: set[_Lease] = set()  # the outcome is still open
         self._held: set[str] = set()  # tickets to renew, until the node has the outcome
+        self._streak = 0  # leases that have ended since a report was refused or the worker was idle
         self._reports: _LineQueue[_Report] = _LineQueue()
 
     def run(self) -> None:
@@ -240,7 +242,7 @@ class _Worker:
         rotation = _KindRotation(list(handlers))
         while True:
             with self._lock:
-                count = min(self._may_lease.wait_for(lambda: self._room() or self._stopping.is_set()), _MAX_LEASES)
+                count = min(self._may_lease.wait_for(lambda: self._demand() or self._stopping.is_set()), _MAX_LEASES)
                 if handlers.keys() != config.handlers.keys():
                     rotation = _KindRotation(list(config.handlers))
                 handlers = config.handlers
@@ -262,6 +264,8 @@ class _Worker:
                 continue
             jobs = batch["jobs"] if batch else []
             rotation.record(len(jobs))
+            if not jobs:
+                self._reset_streak()
             leases = []
             for leased in jobs:
                 kind = kinds[0] if len(kinds) == 1 else leased["action"]["kind"]
@@ -289,8 +293,21 @@ class _Worker:
             self._forget(*refused)
         return [lease for lease in leases if lease.ticket not in refused]
 
+    def _demand(self) -> int:
+        """Return how many jobs to request. Outcomes that the node lacks count too, or they would pile up.
+
+        A subclass may lease ahead of its slots. That raises the bound only as far as the node has accepted reports.
+        """
+        room = self._room()
+        target = min(len(self._slots) + room, self._config.concurrency + self._streak)
+        return max(min(room, _LEASES_PER_SLOT * target - len(self._held)), 0)
+
+    def _reset_streak(self) -> None:
+        with self._lock:
+            self._streak = 0
+
     def _room(self) -> int:
-        """Return how many jobs to request: one for each free slot, once every leased job has started.
+        """Return how many more jobs the slots can take: one for each free slot, once every leased job has started.
 
         Short jobs end as they start, so one request then fills all slots. Without the condition the
         slots form two groups that take turns, which doubles the requests.
@@ -425,6 +442,8 @@ class _Worker:
     def _forget(self, *tickets: str) -> None:
         with self._lock:
             self._held.difference_update(tickets)
+            self._streak += len(tickets)
+            self._may_lease.notify()
 
     def _report(self, lease: _Lease, **outcome: object) -> None:
         report = _Report(lease, outcome)
@@ -448,6 +467,7 @@ class _Worker:
         except Error as error:
             if error.status == 413 and self._resend_smaller(batch):
                 return
+            self._reset_streak()
             self._pause_after(error, "report results")
             with self._lock:
                 self._reports.items.extend(batch)
@@ -473,7 +493,10 @@ class _Worker:
                     self.on_rejected(report)
                 if error and not (error.status == 410 and job._is_quiet):
                     log.warning(job._log_template("a report was rejected: %s"), job.id, error)
-        self._forget(*finished)
+        with self._lock:
+            self._forget(*finished)
+            if should_pause:
+                self._reset_streak()
         if should_pause:
             self._closed.wait(0.5)
 
