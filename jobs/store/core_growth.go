@@ -16,22 +16,23 @@ const (
 	minWALRoom = 8 << 20
 	// lockPageBytes bounds the page that SQLite reserves for file locks, and never writes.
 	lockPageBytes = 64 << 10
-	// appendBytes is the size of each write. A WAL that a reader holds may add gigabytes.
-	appendBytes = 1 << 20
+	// growthStep is the most that one system call adds. A WAL that a reader holds may add gigabytes.
+	growthStep = 1 << 20
 )
 
 // errGrowth wraps the fatal errors of a fileGrower.
 var errGrowth = errors.New("cannot extend the database file")
 
-// fileGrower appends zeros to the database file for the pages that only the WAL has. A checkpoint then needs no free
+// fileGrower extends the database file with zeros for the pages that only the WAL has. A checkpoint then needs no free
 // space, so the WAL can be emptied even on a full disk. SQLite ignores what lies beyond its last page.
 //
-// Counting the bytes instead would not protect them from backups and other files. Nor would fallocate without a change
-// of size, since each complete checkpoint truncates the file.
+// Counting the bytes instead would not protect them from backups and other files. Nor would blocks beyond the end
+// of the file, since each complete checkpoint truncates the file.
 type fileGrower struct {
 	db         *writeConn
 	disk       *diskWatch
 	checkOwner func() error
+	allocate   func(f *os.File, offset, n int64) error // disk.Allocate
 
 	file       *os.File // opened with O_APPEND; closing it would drop SQLite's POSIX locks
 	pageBytes  int64
@@ -81,11 +82,11 @@ func (g *fileGrower) growForCheckpoint() error {
 	if err != nil {
 		return err
 	}
-	missing, err := g.missingBytes(committed, committed.size)
+	have, err := g.fileBytes(committed)
 	if err != nil {
 		return err
 	}
-	return g.appendZeros(missing)
+	return g.extend(have, committed.size)
 }
 
 // growForCommit makes room for the pages that the open transaction adds, or returns errDiskFull.
@@ -94,8 +95,8 @@ func (g *fileGrower) growForCommit(committed extent, hasNewJobs bool) error {
 	if err != nil || size <= committed.size { // a commit that adds no page may free space, so it is always tried
 		return err
 	}
-	missing, err := g.missingBytes(committed, size)
-	if err != nil || missing <= 0 {
+	have, err := g.fileBytes(committed)
+	if err != nil || have >= size {
 		return err
 	}
 
@@ -105,16 +106,16 @@ func (g *fileGrower) growForCommit(committed extent, hasNewJobs bool) error {
 			keep = space.Reserve() - space.Reserve()/8
 		}
 		keep = max(keep, size-committed.size) // the new pages pass through the WAL
-		if space.Free+g.disk.walBytes()-missing < keep {
+		if space.Free+g.disk.walBytes()-(size-have) < keep {
 			return errDiskFull
 		}
 	}
-	return g.appendZeros(missing)
+	return g.extend(have, size)
 }
 
-// missingBytes returns how much the file lacks of size. It makes the test of SQLite's checkpoint for a truncated file,
-// which would pass after the append.
-func (g *fileGrower) missingBytes(committed extent, size int64) (int64, error) {
+// fileBytes returns the size of the file. It makes the test of SQLite's checkpoint for a truncated file, which would
+// pass once the file is extended.
+func (g *fileGrower) fileBytes(committed extent) (int64, error) {
 	info, err := g.file.Stat()
 	if err != nil {
 		return 0, fmt.Errorf("%w: %w", errGrowth, err)
@@ -122,18 +123,24 @@ func (g *fileGrower) missingBytes(committed extent, size int64) (int64, error) {
 	if least := committed.size - committed.inWAL; info.Size() < least {
 		return 0, fmt.Errorf("%w: it is damaged, with %d of at least %d bytes", errGrowth, info.Size(), least)
 	}
-	return size - info.Size(), nil
+	return info.Size(), nil
 }
 
-// appendZeros needs no fsync: the checkpoint syncs the file, and zeros that a crash loses are appended again.
-func (g *fileGrower) appendZeros(n int64) error {
-	zeros := make([]byte, min(max(n, 0), appendBytes))
-	for ; n > 0; n -= appendBytes {
+// extend needs no fsync: the checkpoint syncs the file, and what a crash loses is added again.
+//
+// It prefers allocating to writing. Written zeros would make btrfs need the space twice, since it does not overwrite in
+// place, and would make XFS reserve far more.
+func (g *fileGrower) extend(from, to int64) error {
+	for ; from < to; from += growthStep {
 		if err := g.checkOwner(); err != nil {
 			return err
 		}
 
-		_, err := g.file.Write(zeros[:min(n, appendBytes)])
+		n := min(to-from, growthStep)
+		err := g.allocate(g.file, from, n)
+		if errors.Is(err, errors.ErrUnsupported) {
+			_, err = g.file.Write(make([]byte, n))
+		}
 		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 			return errDiskFull
 		}

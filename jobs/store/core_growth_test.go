@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"workmanager/jobs"
@@ -105,15 +106,37 @@ func TestGrowth_doesNotHideATruncatedFile(t *testing.T) {
 	}
 }
 
-func TestGrowth_failedAppendStopsTheStore(t *testing.T) {
-	f := newGrowthFixture(t, roomyBytes)
-	writable := f.w.grower.file
-	defer writable.Close()
-	f.w.grower.file = jobstest.Must(os.Open(writable.Name()))
+func TestGrowth_onlyALackOfSpaceIsNotFatal(t *testing.T) {
+	for cause, want := range map[error]jobs.Code{syscall.ENOSPC: jobs.CodeDiskFull, syscall.EDQUOT: jobs.CodeDiskFull, syscall.EIO: jobs.CodeUnavailable} {
+		f := newGrowthFixture(t, roomyBytes)
+		f.w.grower.allocate = func(file *os.File, _, n int64) error {
+			jobstest.Must(file.Write(make([]byte, n/3)))
+			return cause
+		}
+		if err := f.submit(1); jobs.CodeOf(err) != want {
+			t.Errorf("%v: got %v, want code %s", cause, err, want)
+		}
 
-	err := f.submit(1)
-	if jobs.CodeOf(err) != jobs.CodeUnavailable || !errors.Is(f.Err(), errGrowth) {
-		t.Errorf("got %v and a store with error %v, want both to report a failed disk", err, f.Err())
+		f.w.grower.allocate = cannotAllocate
+		if err := f.submit(2); (err == nil) != (want == jobs.CodeDiskFull) {
+			t.Errorf("after %v: got %v", cause, err)
+		}
+	}
+}
+
+func cannotAllocate(*os.File, int64, int64) error { return syscall.EOPNOTSUPP }
+
+func TestGrowth_appendsIfTheFileSystemCannotAllocate(t *testing.T) {
+	f := newGrowthFixture(t, roomyBytes)
+	f.w.grower.allocate = cannotAllocate
+	jobstest.Check(t, f.submit(1))
+	f.truncateWAL(t.Context())
+	before := jobstest.Must(os.ReadFile(f.w.grower.file.Name()))
+
+	jobstest.Check(t, f.submit(30)) // more than one step
+	after := jobstest.Must(os.ReadFile(f.w.grower.file.Name()))
+	if want := append(before, make([]byte, int(f.usedBytes())-len(before))...); !slices.Equal(after, want) {
+		t.Errorf("got a file of %d bytes, want its %d bytes followed by zeros up to %d", len(after), len(before), len(want))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 )
 
 const (
@@ -93,7 +94,7 @@ type txCache interface {
 
 func newWriter(s *Store) *writer {
 	w := &writer{s: s, db: &writeConn{byQuery: map[string]*sql.Stmt{}}}
-	w.grower = &fileGrower{db: w.db, disk: &s.disk, checkOwner: s.checkOwner}
+	w.grower = &fileGrower{db: w.db, disk: &s.disk, checkOwner: s.checkOwner, allocate: disk.Allocate}
 	w.wal = &walWriter{db: w.db, grower: w.grower, disk: &s.disk, opt: &s.opt, isWritable: s.isWritable, fail: s.fail}
 	w.peer = &peerWriter{db: w.db, opt: &s.opt, peerClock: &s.Leases.peerClock, published: &s.reading}
 	w.tallies = &tallyWriter{db: w.db}

@@ -20,6 +20,7 @@ const (
 	codeNotADB   = 26
 
 	codeIOErrShmSize = 19<<8 | codeIOErr // the -shm file could not grow because the disk is full
+	codeIOErrInPage  = 34<<8 | codeIOErr // a write to the mapped -shm file faulted, as on a full btrfs
 	codeIOErrRdLock  = 9<<8 | codeIOErr
 	codeIOErrLock    = 15<<8 | codeIOErr
 	codeIOErrShmLock = 20<<8 | codeIOErr
@@ -57,7 +58,7 @@ func isFatal(err error) bool {
 	code := sqliteCode(err)
 	switch code & 0xff {
 	case codeIOErr:
-		return code != codeIOErrShmSize
+		return !isDiskFull(err)
 	case codeCorrupt, codeNotADB, codeReadOnly:
 		return true
 	}
@@ -67,7 +68,7 @@ func isFatal(err error) bool {
 // isDiskFull reports whether err means that the disk or the database is full.
 func isDiskFull(err error) bool {
 	code := sqliteCode(err)
-	return code&0xff == codeFull || code == codeIOErrShmSize || errors.Is(err, errDiskFull)
+	return code&0xff == codeFull || code == codeIOErrShmSize || code == codeIOErrInPage || errors.Is(err, errDiskFull)
 }
 
 // isLocked reports whether err means that another connection holds a lock. The store has one writing
