@@ -34,7 +34,10 @@ func IsOutage(err error) bool {
 // isNodeFault reports whether a node has responded that it failed to process a request, which may be valid.
 func isNodeFault(err error) bool {
 	e, ok := errors.AsType[*jobs.Error](err)
-	return ok && (e.Code == jobs.CodeInternal || e.Code == jobs.CodeUnavailable || e.Code == jobs.CodeTimeout)
+	if !ok {
+		return false
+	}
+	return e.Code == jobs.CodeInternal || e.Code == jobs.CodeUnavailable || e.Code == jobs.CodeTimeout
 }
 
 // Send calls send, which delivers a job's report, and repeats it during an outage or a node's fault, until ctx is done
