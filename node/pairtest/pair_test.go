@@ -68,7 +68,18 @@ type violation string
 
 // runVirtualPair runs scenario on a new pair, and then checks that all jobs end well. The error
 // describes the first broken promise. PAIR_LOG=1 shows the logs of the nodes.
-func runVirtualPair(t *testing.T, seed int, scenario func(*virtualPair)) (err error) {
+func runVirtualPair(t *testing.T, seed int, scenario func(*virtualPair)) error {
+	return runUnstartedPair(t, seed, func(p *virtualPair) {
+		p.x.replaceDisk()
+		p.y.replaceDisk()
+		p.settle()
+		scenario(p)
+		p.finish()
+	})
+}
+
+// runUnstartedPair is runVirtualPair for a scenario that starts the nodes and checks its jobs itself.
+func runUnstartedPair(t *testing.T, seed int, scenario func(*virtualPair)) (err error) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := &virtualPair{t: t, ctx: ctx, rng: rand.New(rand.NewPCG(uint64(seed), 0))}
@@ -89,11 +100,7 @@ func runVirtualPair(t *testing.T, seed int, scenario func(*virtualPair)) (err er
 				panic(r)
 			}
 		}()
-		p.x.replaceDisk()
-		p.y.replaceDisk()
-		p.settle()
 		scenario(p)
-		p.finish()
 	})
 	return err
 }
@@ -160,6 +167,7 @@ type virtualNode struct {
 	clockOffset atomic.Int64 // a time.Duration
 	readDelay   atomic.Int64 // a time.Duration; see setReadDelay
 	diskBytes   atomic.Int64 // if not 0, the size of the disk; the free space stays large
+	disk        *sizedDisk   // if not nil, replaces diskBytes and isShort
 	lastFreeze  atomic.Pointer[timeSpan]
 	fuse        fuse
 	isShort     atomic.Bool // the disk is within its reserve

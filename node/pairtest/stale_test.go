@@ -20,6 +20,10 @@ import (
 const noticeTime = 1500 * time.Millisecond
 
 func (n *virtualNode) statDisk(string) (disk.Space, error) {
+	if n.disk != nil {
+		return n.disk.stat(), nil
+	}
+
 	space := disk.Space{Free: 1 << 30, Total: cmp.Or(n.diskBytes.Load(), 1<<30)}
 	if n.isShort.Load() {
 		space.Free = space.Reserve()/2 - 1

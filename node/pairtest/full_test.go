@@ -1,0 +1,218 @@
+//go:build !race
+
+package pairtest
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/content"
+	"workmanager/jobs/disk"
+	"workmanager/jobs/jobstest/tier"
+)
+
+// In these workloads, no output is larger than its input.
+var (
+	hashJobs     = workload{name: "hash jobs", isHash: true, batch: 100, input: 20}
+	rowsToRows   = workload{name: "inputs and outputs in rows", batch: 10, input: content.SmallBytes, output: kib}
+	filesToRows  = workload{name: "outputs in rows", batch: 1, input: 64 * kib, output: content.SmallBytes}
+	filesToFiles = workload{name: "outputs in files", batch: 1, input: 64 * kib, output: 32 * kib}
+)
+
+// limitCase is a limit that refuses new jobs, but must not stop the workers.
+type limitCase struct {
+	name       string
+	flag       string // the flag of "workmanager node" that sets the limit, if any
+	refusal    string // a part of the error for a new job
+	needsPeer  bool
+	workloads  []workload
+	configure  func(*backlog) // before the nodes start
+	beforeFill func(*backlog) // may be nil
+	makeRoom   func(*backlog) // nil if the end of the jobs makes room
+}
+
+var limitCases = []limitCase{
+	{
+		name: "the size of the database", flag: "max-store-bytes", refusal: "the database has reached its limit",
+		workloads: []workload{hashJobs, rowsToRows},
+		configure: func(b *backlog) {
+			b.setLimits(func(l *jobs.Limits) { l.StoreBytes = mib })
+			b.shrinkWAL()
+		},
+		makeRoom: func(b *backlog) {
+			b.x.cfg.Limits.StoreBytes = 0
+			b.x.restart()
+		},
+	},
+	{
+		name: "a disk full of rows", refusal: "the disk is full",
+		workloads: []workload{hashJobs, rowsToRows},
+		configure: func(b *backlog) { b.setNearlyFullDisks(1024*mib, mib) },
+		makeRoom:  (*backlog).removeOtherFiles,
+	},
+	{
+		name: "the room for files", flag: "max-content-bytes", refusal: "raise --max-content-bytes",
+		workloads: []workload{filesToRows, filesToFiles},
+		configure: func(b *backlog) {
+			b.setLimits(func(l *jobs.Limits) { l.ContentBytes = 2 * mib })
+		},
+	},
+	{
+		name: "the default room for files", refusal: "no room for",
+		workloads: []workload{filesToRows, filesToFiles},
+		configure: func(b *backlog) {
+			b.setDisks(6*mib, 0)
+			b.shrinkWAL()
+		},
+	},
+	{
+		name: "the peer's smaller room", flag: "max-content-bytes", refusal: "which stores a copy", needsPeer: true,
+		workloads: []workload{filesToRows, filesToFiles},
+		configure: func(b *backlog) { b.y.cfg.Limits.ContentBytes = 2 * mib },
+	},
+	{
+		name: "a client's share of files that are three quarters full", flag: "max-content-bytes", refusal: `client "ann"`,
+		workloads: []workload{filesToRows, filesToFiles},
+		configure: func(b *backlog) {
+			b.owner = "ann"
+			b.setLimits(func(l *jobs.Limits) { l.ContentBytes = 8 * mib })
+		},
+		beforeFill: func(b *backlog) {
+			for range 9 {
+				_, err := b.submitAs("", "unserved", 512*kib)
+				b.must(err)
+			}
+		},
+	},
+	{
+		name: "other files on three quarters of the disk", refusal: `client "ann"`,
+		workloads: []workload{filesToRows, filesToFiles},
+		configure: func(b *backlog) {
+			b.owner = "ann"
+			b.setDisks(24*mib, 18*mib)
+			b.shrinkWAL()
+		},
+	},
+}
+
+// shrinkWAL scales the WAL down with a limit of a few MiB, which the usual one would fill by itself.
+func (b *backlog) shrinkWAL() {
+	for _, n := range b.nodes() {
+		n.dsn = "&_pragma=wal_autocheckpoint(50)"
+	}
+}
+
+// setNearlyFullDisks leaves each node its reserve and the given room.
+func (b *backlog) setNearlyFullDisks(total, room int64) {
+	b.setDisks(total, total-disk.Space{Total: total}.Reserve()-room)
+}
+
+func (b *backlog) removeOtherFiles() {
+	for _, n := range b.running {
+		n.disk.otherBytes.Store(0)
+	}
+}
+
+// Guarantee: full-disks.
+func TestLimits_fullNodesFinishTheirBacklog(t *testing.T) {
+	t.Parallel()
+	for _, c := range limitCases {
+		for _, w := range c.workloads {
+			for nodes := 1; nodes <= 2; nodes++ {
+				if c.needsPeer && nodes == 1 {
+					continue
+				}
+
+				t.Run(fmt.Sprintf("%s/%s/nodes=%d", c.name, w.name, nodes), func(t *testing.T) {
+					if nodes == 2 {
+						tier.Slow(t)
+					}
+					t.Parallel()
+
+					err := runUnstartedPair(t, 1, func(p *virtualPair) { c.run(newBacklog(p, w, nodes)) })
+					if err != nil {
+						t.Error(err)
+					}
+				})
+			}
+		}
+	}
+}
+
+func (c limitCase) run(b *backlog) {
+	c.configure(b)
+	b.start()
+	if c.beforeFill != nil {
+		c.beforeFill(b)
+	}
+
+	err := b.fill()
+	b.require(strings.Contains(err.Error(), c.refusal), "got the refusal %q, want %q", err, c.refusal)
+	b.require(len(b.accepted) > 20, "got a backlog of %d jobs, want more than the workers hold", len(b.accepted))
+
+	b.startWorkers()
+	b.awaitDrained()
+
+	if c.makeRoom != nil {
+		c.makeRoom(b)
+	}
+	b.sleep(5 * time.Second)
+	err = b.submit(1, b.input)
+	b.require(err == nil, "got %v for a new job, want it accepted", err)
+	b.awaitDrained()
+}
+
+// Outputs in rows may take only the first quarter of the reserve. The second is for the peer's rows.
+//
+// Guarantee: full-disks.
+func TestLimits_outputsBeyondTheReserveWaitForRoom(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	growing := workload{batch: 100, input: 64, output: content.SmallBytes}
+	err := runUnstartedPair(t, 1, func(p *virtualPair) {
+		b := newBacklog(p, growing, 2)
+		b.setNearlyFullDisks(128*mib, mib/2)
+		b.start()
+		_ = b.fill()
+
+		b.startWorkers()
+		b.sleep(jobs.MaxOutputWait - 30*time.Second)
+		stored := b.completedAt(b.x)
+		b.require(len(stored) > 0 && len(stored) < len(b.accepted), "got %d of %d outputs stored, want some", len(stored), len(b.accepted))
+		b.requireNoRerun()
+
+		// Each node still reads the other's changes.
+		atPeer := b.completedAt(b.y)
+		b.require(slices.Equal(atPeer, stored), "got %d completed jobs at y, want the %d of x", len(atPeer), len(stored))
+		for i, n := range b.nodes() {
+			b.require(n.isInSync(), "%s is not in sync: %s", n, n.pair.Unsynced())
+			b.must(n.newClient().DropOutput(b.ctx, stored[i]))
+			b.await("the peer has deleted the output too", func() bool { return n.peer.rowOf(stored[i]).Expired })
+		}
+
+		// A consumer deletes the outputs as they arrive.
+		consumer := b.x.newClient()
+		isDeleted := map[jobs.ID]bool{}
+		for len(isDeleted) < len(b.accepted) {
+			var fresh []jobs.ID
+			b.await("more jobs complete", func() bool {
+				b.sleep(2 * time.Second)
+				fresh = slices.DeleteFunc(b.completedAt(b.x), func(id jobs.ID) bool { return isDeleted[id] })
+				return len(fresh) > 0
+			})
+
+			b.must(consumer.DropOutputs(b.ctx, fresh))
+			for _, id := range fresh {
+				isDeleted[id] = true
+			}
+		}
+		b.awaitDrained()
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
