@@ -16,6 +16,8 @@ const (
 	diskReadInterval    = 200 * time.Millisecond
 	lowDiskReadInterval = 5 * time.Millisecond
 	lowDiskBytes        = 32 << 20
+	// usualWALBytes is about the size at which the WAL is moved into the database.
+	usualWALBytes = 4 << 20
 )
 
 // Disk is the space that the store uses and the space that is left.
@@ -44,6 +46,8 @@ type diskWatch struct {
 	mu   sync.Mutex // guards the rest
 	at   time.Time
 	last Disk
+	// walPeak is the largest size of the WAL so far, up to usualWALBytes.
+	walPeak int64
 }
 
 func (d *diskWatch) usage() Disk {
@@ -67,17 +71,22 @@ func (d *diskWatch) read() Disk {
 	}
 	k.FreeBytes = space.Free
 	reserve := space.Reserve()
+
+	// A truncated WAL grows again, so new jobs must not take its space.
+	d.walPeak = min(max(d.walPeak, k.WALBytes), usualWALBytes)
+	walRoom := max(d.walPeak-k.WALBytes, 0)
+
 	exceedsLimit := d.limit > 0 && k.StoreBytes+k.WALBytes > d.limit
-	if !exceedsLimit && space.Free >= reserve {
+	if !exceedsLimit && space.Free-walRoom >= reserve {
 		return k // saves the query
 	}
 
 	reusable := max(k.StoreBytes-d.usedBytes(), 0)
 	switch {
-	case space.IsFull(reusable):
+	case space.IsFull(reusable - walRoom):
 		k.Short = space.Free < reserve/2
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full: %d MiB are free and %d MiB are kept for results; free some space; reads still work",
-			space.Free>>20, (reserve+1<<20-1)>>20).Retry(fullRetryAfter)
+			space.Free>>20, (reserve+walRoom+1<<20-1)>>20).Retry(fullRetryAfter)
 		if quarter := reserve / 4; space.Free+min(reusable, quarter) < reserve-quarter {
 			k.NoOutputs = errNoRoomForOutputs
 		}

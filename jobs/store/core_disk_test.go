@@ -44,3 +44,25 @@ func TestDisk_countsFreePagesForHalfOfTheReserve(t *testing.T) {
 		}
 	}
 }
+
+func TestDisk_truncatingTheWALMakesRoomOnlyForOutputs(t *testing.T) {
+	const walBytes = 1000
+	dir := t.TempDir()
+	wal := filepath.Join(dir, datadir.Database+"-wal")
+	d := diskWatch{
+		dir: dir,
+		stat: func(string) (disk.Space, error) {
+			return disk.Space{Free: walBytes - datadir.FileSize(dir, datadir.Database+"-wal"), Total: 5000}, nil
+		},
+		usedBytes: func() int64 { return 0 },
+	}
+
+	for _, size := range []int{walBytes, 0} {
+		if err := os.WriteFile(wal, make([]byte, size), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := d.read(); got.Full == nil || (got.NoOutputs != nil) != (size > 0) {
+			t.Errorf("WAL of %d bytes: got %+v", size, got)
+		}
+	}
+}

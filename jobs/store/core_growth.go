@@ -1,11 +1,14 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"syscall"
 	"time"
+
+	"workmanager/jobs/store/migrations"
 )
 
 const (
@@ -111,6 +114,21 @@ func (g *fileGrower) growForCommit(committed extent, hasNewJobs bool) error {
 		}
 	}
 	return g.extend(have, size)
+}
+
+// undo makes the next checkpoint return the space that a failed transaction has added. SQLite shortens the file only
+// if the WAL has a page, so undo rewrites the first.
+func (g *fileGrower) undo(ctx context.Context) error {
+	committed, err := g.measure()
+	if err != nil {
+		return err
+	}
+	have, err := g.fileBytes(committed)
+	if err != nil || have <= committed.size {
+		return err
+	}
+	_, err = g.db.conn.ExecContext(ctx, fmt.Sprint("PRAGMA user_version = ", len(migrations.Steps())))
+	return err
 }
 
 // fileBytes returns the size of the file. It makes the test of SQLite's checkpoint for a truncated file, which would

@@ -109,12 +109,17 @@ func TestGrowth_doesNotHideATruncatedFile(t *testing.T) {
 func TestGrowth_onlyALackOfSpaceIsNotFatal(t *testing.T) {
 	for cause, want := range map[error]jobs.Code{syscall.ENOSPC: jobs.CodeDiskFull, syscall.EDQUOT: jobs.CodeDiskFull, syscall.EIO: jobs.CodeUnavailable} {
 		f := newGrowthFixture(t, roomyBytes)
+		f.truncateWAL(t.Context())
+		before := f.fileBytes()
 		f.w.grower.allocate = func(file *os.File, _, n int64) error {
 			jobstest.Must(file.Write(make([]byte, n/3)))
 			return cause
 		}
 		if err := f.submit(1); jobs.CodeOf(err) != want {
 			t.Errorf("%v: got %v, want code %s", cause, err, want)
+		}
+		if want == jobs.CodeDiskFull && f.fileBytes() != before {
+			t.Errorf("after %v: got a file of %d bytes, want %d", cause, f.fileBytes(), before)
 		}
 
 		f.w.grower.allocate = cannotAllocate

@@ -98,6 +98,17 @@ func (w *walWriter) truncateIfDue(ctx context.Context) {
 	}
 }
 
+// freeAfterRollback returns the space by which a transaction that did not fit has extended the file and the WAL.
+func (w *walWriter) freeAfterRollback(ctx context.Context) {
+	if !w.isWritable() {
+		return
+	}
+	if err := w.grower.undo(ctx); isFatal(err) { // after any other error, the next commit has the same effect
+		w.fail(translateError("shorten the database", err))
+	}
+	w.truncateUnlessHeld(ctx)
+}
+
 // truncateUnlessHeld truncates the WAL, unless a try has failed within truncateInterval.
 func (w *walWriter) truncateUnlessHeld(ctx context.Context) {
 	if !time.Now().Before(w.truncateAfter) {

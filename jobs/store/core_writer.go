@@ -373,8 +373,8 @@ func (w *writer) rollback(ctx context.Context, cause error) error {
 	if isFatal(cause) {
 		w.s.fail(err)
 	}
-	if isDiskFull(cause) { // even a transaction that was rolled back leaves the WAL larger
-		w.wal.truncateUnlessHeld(ctx)
+	if isDiskFull(cause) {
+		w.wal.freeAfterRollback(ctx)
 	}
 	return err
 }

@@ -177,6 +177,7 @@ func TestUpgrade_busyWorkerOfTheLastReleaseStartsAtThePeerOfANodeThatIsBehind(t 
 		}
 		return ""
 	})
+	harness.WriteText(t, spare, strings.Repeat("x", 200<<10)) // more than node b can free by emptying its WAL
 	p.a.Must(http.StatusOK, "DELETE", "/v1/jobs/"+cancelled, nil)
 
 	harness.WriteText(t, proceed, "")

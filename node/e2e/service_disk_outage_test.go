@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -27,13 +28,16 @@ func startOnSmallDisk(t *testing.T) (n *harness.Node, fillFor func(d time.Durati
 	n = harness.StartNode(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "0")
 	return n, func(d time.Duration, meanwhile func()) {
 		ballast := ns.path(filepath.Join(mnt, "ballast"))
-		fill(t, ballast)
+		jobstest.Check(t, os.Mkdir(ballast, 0o700))
+		fill(t, filepath.Join(ballast, "first"))
 		end := time.Now().Add(d)
 		meanwhile()
-		harness.Pause(time.Until(end))
-		if err := os.Remove(ballast); err != nil {
-			t.Fatal(err)
+
+		for i := 0; time.Now().Before(end); i++ { // takes the space of the WAL too, once the node has emptied it
+			fill(t, filepath.Join(ballast, fmt.Sprint(i)))
+			harness.Pause(100 * time.Millisecond)
 		}
+		jobstest.Check(t, os.RemoveAll(ballast))
 	}
 }
 
