@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -275,7 +276,7 @@ func TestRate_of_bytes(t *testing.T) {
 		}
 		// Who owes more than a second's worth is not begun with: here another
 		// body of the token stands in for many at once.
-		s.mux.Handle("PUT /debt", s.serve(s.gate.Guard(users, func(_ http.ResponseWriter, r *http.Request) error {
+		s.mux.Handle("PUT /debt", s.serve(s.gate.Guard(users, admission.OtherTraffic, func(_ http.ResponseWriter, r *http.Request) error {
 			admission.MeterOf(r.Context()).Charge(2 << 20)
 			return nil
 		})))
@@ -499,7 +500,7 @@ func TestAudit_is_bounded(t *testing.T) {
 // asked for.
 func BenchmarkAdmit(b *testing.B) {
 	s := guarded(func(l *jobs.Limits) { l.Rate = 1 << 30 }, io.Discard)
-	h := s.serve(s.gate.Guard(users, func(http.ResponseWriter, *http.Request) error { return nil }))
+	h := s.serve(s.gate.Guard(users, admission.OtherTraffic, func(http.ResponseWriter, *http.Request) error { return nil }))
 	r := httptest.NewRequest("GET", "/v1/status", nil)
 	r.RemoteAddr = here
 	r.Header.Set("Authorization", "Bearer client/ci")
@@ -507,5 +508,37 @@ func BenchmarkAdmit(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		h.ServeHTTP(w, r)
+	}
+}
+
+// Guarantee: overload.
+func TestRate_leasesHaveTheirOwnAllowance(t *testing.T) {
+	leaseRoute := regexp.MustCompile(`/v1/(work|leases|renewals)|/lease$|/worker/(report|handlers)`)
+	for _, r := range guarded(nil, io.Discard).newRoutes(guardedConfig(nil, io.Discard)) {
+		synctest.Test(t, func(t *testing.T) {
+			s := guarded(func(l *jobs.Limits) { l.Rate = 1 }, io.Discard)
+			for range 2 {
+				put(s, here, "client/ci")
+			}
+
+			req := httptest.NewRequest(http.MethodGet, "/", nil)
+			req.RemoteAddr = here
+			req.Header.Set("Authorization", "Bearer client/ci")
+			guard := s.gate.Guard(r.roles, r.traffic(), func(http.ResponseWriter, *http.Request) error { return nil })
+			admitted := 0
+			for range 5 {
+				if jobs.CodeOf(guard(httptest.NewRecorder(), req)) != jobs.CodeLimited {
+					admitted++
+				}
+			}
+
+			want := 0
+			if leaseRoute.MatchString(r.pattern) {
+				want = 2 // the burst
+			}
+			if admitted != want {
+				t.Errorf("%s: got %d requests admitted after a flood of submits, want %d", r.pattern, admitted, want)
+			}
+		})
 	}
 }

@@ -196,7 +196,7 @@ func checkJobMemoryIsFree(t *testing.T, s *Server) {
 		for range count {
 			r := httptest.NewRequest("GET", "/", nil)
 			r.Header.Set("Authorization", "Bearer client/ci")
-			err := s.gate.Guard(users, func(_ http.ResponseWriter, r *http.Request) error {
+			err := s.gate.Guard(users, admission.OtherTraffic, func(_ http.ResponseWriter, r *http.Request) error {
 				a := s.gate.NewAllowance(r)
 				t.Cleanup(a.Release)
 				return errors.Join(a.ReserveBody(r.Context(), size), a.Reserve(r.Context(), size))

@@ -46,11 +46,16 @@ func (s *hashServer) lease(ctx context.Context, req api.LeaseRequest) (leaseRepl
 	if s.gate.Stopping() {
 		return leaseReply{}, errStopping()
 	}
-	capacity := jobs.Capacity{Jobs: req.Jobs, Iterations: req.Iterations, Wait: min(time.Duration(req.Wait*float64(time.Second)), jobs.MaxWait)}
-	leases, err := admission.LongPoll(ctx, s.gate, func(ctx context.Context) ([]jobs.Lease, error) { return s.leaser.Lease(ctx, who, capacity) })
+
+	leaseWithin := func(ctx context.Context, wait time.Duration) ([]jobs.Lease, error) {
+		return s.leaser.Lease(ctx, who, jobs.Capacity{Jobs: req.Jobs, Iterations: req.Iterations, Wait: wait})
+	}
+	wait := min(time.Duration(req.Wait*float64(time.Second)), jobs.MaxWait)
+	leases, err := leaseOrWait(ctx, s.gate, wait, leaseWithin, isNotEmpty)
 	if err != nil {
 		return leaseReply{}, err
 	}
+
 	out := leaseReply{leases: leases}
 	out.Nodes, out.Apart = s.nodes()
 	out.Orders = s.workerCommands(who)

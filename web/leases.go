@@ -31,6 +31,9 @@ import (
 // leaseAnyRoute is the route that leases jobs of any kind.
 const leaseAnyRoute = "POST /v1/work"
 
+// leaseByIDRoute is the route that leases a particular job.
+const leaseByIDRoute = "POST /v1/jobs/{id}/lease"
+
 // leasePath is the prefix of URLs that contain a ticket, the signed token of a lease.
 const leasePath = "/v1/leases/"
 
@@ -186,7 +189,7 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	if q.Max > 0 {
 		return s.leaseBatch(w, r, q, lookup)
 	}
-	l, err := pollLeases(s.gate, r, q, s.tasks.Lease)
+	l, err := pollLeases(s.gate, r, q, s.tasks.Lease, func(l *jobs.TaskLease) bool { return l != nil })
 	if l == nil {
 		return s.replyNoJob(w, err)
 	}
@@ -304,12 +307,39 @@ func setArgsHeader(h http.Header, action []byte, maxBytes int) error {
 
 func formatSeconds(d time.Duration) string { return strconv.FormatFloat(d.Seconds(), 'f', -1, 64) }
 
-// pollLeases calls lease, as a long poll if the query may wait.
-func pollLeases[T any](g *admission.Gate, r *http.Request, q jobs.LeaseQuery, lease func(context.Context, jobs.LeaseQuery) (T, error)) (T, error) {
+// pollLeases is leaseOrWait for program jobs. If the caller's credentials were revoked meanwhile, it returns an error
+// along with any leases.
+func pollLeases[T any](g *admission.Gate, r *http.Request, q jobs.LeaseQuery, lease func(context.Context, jobs.LeaseQuery) (T, error), hasJob func(T) bool) (T, error) {
 	if q.Wait <= 0 {
 		return lease(r.Context(), q)
 	}
-	return admission.AuthorizedPoll(g, r, func(ctx context.Context) (T, error) { return lease(ctx, q) })
+	leaseWithin := func(ctx context.Context, wait time.Duration) (T, error) {
+		q.Wait = wait
+		return lease(ctx, q)
+	}
+	poll := func(ctx context.Context, wait time.Duration) (T, error) {
+		return leaseOrWait(ctx, g, wait, leaseWithin, hasJob)
+	}
+	return admission.Call(r.Context(), g, r, poll, q.Wait)
+}
+
+// leaseOrWait calls lease as a long poll. If that is refused, it still leases a job that is due, since the callers who
+// fill the limit may be waiting for that job. Without one it returns the refusal, whose delay keeps the worker from spinning.
+func leaseOrWait[T any](ctx context.Context, g *admission.Gate, wait time.Duration, lease func(context.Context, time.Duration) (T, error), hasJob func(T) bool) (T, error) {
+	isAdmitted := false
+	leased, pollErr := admission.LongPoll(ctx, g, func(ctx context.Context) (T, error) {
+		isAdmitted = true
+		return lease(ctx, wait)
+	})
+	if isAdmitted {
+		return leased, pollErr
+	}
+
+	leased, err := lease(ctx, 0)
+	if err != nil || hasJob(leased) {
+		return leased, err
+	}
+	return leased, pollErr
 }
 
 // replyNoJob responds to a worker that gets no job. err, if not nil, is the reason.

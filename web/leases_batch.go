@@ -16,9 +16,11 @@ import (
 
 // This file has the calls by which a worker leases and renews many program jobs at once.
 
+func isNotEmpty[T any](leases []T) bool { return len(leases) > 0 }
+
 // leaseBatch serves POST /v1/work with the parameter "jobs", which asks for up to that many leases.
 func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.LeaseQuery, lookup nameLookup) error {
-	leases, err := pollLeases(s.gate, r, q, s.tasks.LeaseBatch)
+	leases, err := pollLeases(s.gate, r, q, s.tasks.LeaseBatch, isNotEmpty)
 	if len(leases) == 0 {
 		return s.replyNoJob(w, err)
 	}

@@ -123,6 +123,7 @@ paths:
         - $ref: '#/components/parameters/CheckpointsParam'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/FollowUp'
       requestBody:
         required: true
         description: The data, at most 64 MiB unless the operator raised the limit.
@@ -280,6 +281,7 @@ paths:
         - $ref: '#/components/parameters/CheckpointsParam'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/FollowUp'
       requestBody:
         required: true
         content:
@@ -409,6 +411,7 @@ paths:
       parameters:
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/FollowUp'
         - name: jobs
           in: query
           description: >-
@@ -929,6 +932,7 @@ paths:
         - $ref: '#/components/parameters/ArchParam'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/FollowUp'
       requestBody: &input
         description: The input, at most 64 MiB unless the operator changed the limit.
         content: &bytesOrJSON
@@ -1043,6 +1047,7 @@ paths:
         - $ref: '#/components/parameters/Headers'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/FollowUp'
         - *submitLease
         - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}}
       requestBody: *input
@@ -1079,6 +1084,7 @@ paths:
         - $ref: '#/components/parameters/Headers'
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/FollowUp'
       requestBody: *input
       responses: *runResponses
   /v1/jobs/raw:
@@ -1095,6 +1101,7 @@ paths:
         - {name: worker, in: query, description: The name of the worker that takes the lease., schema: {type: string, maxLength: 100, pattern: '^[!-~]*$'}}
         - $ref: '#/components/parameters/Ack'
         - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/FollowUp'
       requestBody:
         required: true
         content:
@@ -1281,6 +1288,8 @@ paths:
         The blob is kept for an hour, or as long as a job needs it. The job may be submitted to either
         node. If the node with the upload restarts or is down, the submission returns 422
         `not_uploaded`; upload the file again. Safe to repeat.
+      parameters:
+        - $ref: '#/components/parameters/FollowUp'
       requestBody:
         description: The bytes, at most 64 MiB unless the operator changed the limit.
         content:
@@ -3505,6 +3514,14 @@ components:
         iterations returns 409. While disconnected, both nodes may accept the same key. On reconnection
         identical jobs merge; if the jobs differ, only one is kept.
       schema: {type: string, minLength: 1, maxLength: 255, pattern: '^[!-~]+$'}
+    FollowUp:
+      name: Workmanager-Follow-Up
+      in: header
+      description: >-
+        `true` for the first ten jobs that a running job submits, and their files. They may pass the limits
+        on open jobs and on inputs by a small margin, so that the running job can end. Mark no other submit,
+        since that uses up the margin. A node before 0.14.0 ignores it.
+      schema: {type: string, example: 'true'}
     Headers:
       name: Workmanager-Headers
       in: header

@@ -6,6 +6,9 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/jobs/purpose"
+	"workmanager/web/admission"
+	"workmanager/web/api"
 	"workmanager/web/auth"
 	"workmanager/web/workloop"
 )
@@ -77,7 +80,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"DELETE /v1/jobs/{id}", users, lenient("purge", "ack"), handle(a, job.cancelJob)},
 		{"POST /v1/jobs/{id}/retry", users, lenient("ack"), handle(a, job.retryJob)},
 		{"POST /v1/jobs/{id}/reschedule", users, strict("delay", "run_at", "ack"), handle(a, job.rescheduleJob)},
-		{"POST /v1/jobs/{id}/lease", users, lenient("lease", "worker"), leases.leaseJob},
+		{leaseByIDRoute, users, lenient("lease", "worker"), leases.leaseJob},
 		{"GET /v1/jobs/{id}/checkpoints", users, lenient(), handle(a, job.checkpoints)},
 		{"GET /v1/jobs/{id}/receipt", users, lenient(), handle(a, job.receipt)},
 		{"GET /v1/jobs/{id}/explain", users, lenient(), handle(a, status.explain)},
@@ -178,8 +181,31 @@ func (s *Server) newRoutes(cfg Config) []route {
 		if r.roles&workers != 0 && cfg.ReportSpotNotice != nil {
 			routes[i].handler = withSpotNotices(r.handler, cfg.ReportSpotNotice)
 		}
+		if r.roles == users {
+			routes[i].handler = withFollowUps(r.handler)
+		}
 	}
 	return routes
+}
+
+// traffic returns the allowance of a caller's rate limits that the route draws on.
+func (r route) traffic() admission.Traffic {
+	isForWorkers := r.roles != anyone && r.roles&workers != 0
+	if isForWorkers || r.pattern == leaseByIDRoute {
+		return admission.LeaseTraffic
+	}
+	return admission.OtherTraffic
+}
+
+// withFollowUps gives the submits and uploads of a marked request their purpose. It checks no lease, so the mark must
+// gain a caller no more than a margin.
+func withFollowUps(next handler) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		if strings.EqualFold(r.Header.Get(api.HeaderFollowUp), "true") {
+			r = r.WithContext(purpose.With(r.Context(), purpose.FollowUp))
+		}
+		return next(w, r)
+	}
 }
 
 // withSpotNotices reports the Spot notice that any request of a fleet worker may carry.

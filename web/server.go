@@ -124,9 +124,9 @@ func New(cfg Config) *Server {
 			r.handler = requireRights(r.handler)
 		}
 		s.routes = append(s.routes, r)
-		s.mux.Handle(r.pattern, s.serve(s.gate.Guard(r.roles, checkQuery(r))))
+		s.mux.Handle(r.pattern, s.serve(s.gate.Guard(r.roles, r.traffic(), checkQuery(r))))
 	}
-	s.mux.Handle("/", s.serve(s.gate.Guard(anyone, s.noRoute)))
+	s.mux.Handle("/", s.serve(s.gate.Guard(anyone, admission.OtherTraffic, s.noRoute)))
 	return s
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"workmanager/jobs"
+	"workmanager/jobs/purpose"
 )
 
 // counts is one row of the SQL table "counts".
@@ -182,12 +183,12 @@ func (w *countWriter) openHomes() (homes []string) {
 }
 
 // checkOpenLimits returns an error if a limit on open jobs prevents the owner from adding one.
-func (w *countWriter) checkOpenLimits(owner string) error {
-	if open := w.opt.Limits.OpenJobs; w.open() >= open {
-		return jobs.Errorf(jobs.CodeBusy, "the limit of open jobs is %d, with %d open: try again when some have ended, or raise --max-open-jobs", open, w.open()).Retry(fullRetryAfter)
+func (w *countWriter) checkOpenLimits(owner string, p purpose.Purpose) error {
+	if open := w.opt.Limits.OpenJobs; w.open() >= p.JobLimit(open) {
+		return jobs.Errorf(jobs.CodeBusy, "the limit of open jobs is %d, with %d open: try again when some have ended, or raise --max-open-jobs", open, w.open()).Retry(limitRetryAfter(p))
 	}
 	if share := w.opt.Limits.ClientShare(); share > 0 && owner != "" {
-		return w.checkShare(owner, share)
+		return w.checkShare(owner, share, p)
 	}
 	return nil
 }

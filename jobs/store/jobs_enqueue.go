@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/purpose"
 )
 
 // Enqueue commits the jobs and returns the outcomes in order. A job that comes with a cached result is
@@ -19,17 +20,17 @@ func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcom
 	out := make([]jobs.Outcome, len(batch))
 	var refused error
 	var over []int // indexes of the jobs beyond their owner's share
-	share := s.opt.Limits.ClientShare()
+	share, p := s.opt.Limits.ClientShare(), purpose.Of(ctx)
 	err := s.do(ctx, &op{rows: len(batch), kind: opEnqueue, apply: func(w *writer) error {
 		refused, over = nil, over[:0]
 		open := w.counts.open() + int64(len(w.intake.newJobs))
-		if limit := s.opt.Limits.OpenJobs; open+int64(len(batch)) > limit {
+		if limit := s.opt.Limits.OpenJobs; open+int64(len(batch)) > p.JobLimit(limit) {
 			refused = jobs.Errorf(jobs.CodeBusy, "the limit of open jobs is %d, with %d open and %d new: try again when some have ended, or raise --max-open-jobs",
-				limit, open, len(batch)).Retry(fullRetryAfter)
+				limit, open, len(batch)).Retry(limitRetryAfter(p))
 			return nil
 		}
 		for i := range batch {
-			if why := w.counts.reserveShare(&batch[i], share); why != nil {
+			if why := w.counts.reserveShare(&batch[i], share, p); why != nil {
 				out[i], over = jobs.Outcome{Job: batch[i], Err: why}, append(over, i)
 				continue
 			}

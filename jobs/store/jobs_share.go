@@ -7,8 +7,10 @@ import (
 	"maps"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/purpose"
 )
 
 // An owner's share is its quota of open jobs. Jobs without an owner, from operators or on a node
@@ -25,6 +27,7 @@ type ownerCounts struct {
 	lastRejection struct {         // the last rejection, so that a batch formats it once; used by the writer only
 		owner     string
 		open      int64
+		purpose   purpose.Purpose
 		rejection error
 	}
 
@@ -153,12 +156,12 @@ func (s *JobTable) Shares() (owners int, most, refused int64) {
 
 // reserveShare returns an error if a new job exceeds the owner's share, and otherwise reserves room for
 // the job until the insert. A job that is completed at once does not count.
-func (w *countWriter) reserveShare(sub *jobs.Job, share int64) error {
+func (w *countWriter) reserveShare(sub *jobs.Job, share int64, p purpose.Purpose) error {
 	owner, o := sub.Owner, w.owned
 	if share <= 0 || owner == "" || sub.Ended() || sub.Iterations == 1 {
 		return nil
 	}
-	rejection := w.checkShare(owner, share)
+	rejection := w.checkShare(owner, share, p)
 	if rejection == nil {
 		o.pending[owner]++
 	}
@@ -166,26 +169,37 @@ func (w *countWriter) reserveShare(sub *jobs.Job, share int64) error {
 }
 
 // checkShare returns an error if the owner has used up its share of open jobs.
-func (w *countWriter) checkShare(owner string, share int64) error {
+func (w *countWriter) checkShare(owner string, share int64, p purpose.Purpose) error {
 	o := w.owned
 	n := o.now(owner)
-	if n < share {
+	if n < p.JobLimit(share) {
 		return nil
 	}
-	if o.lastRejection.rejection == nil || o.lastRejection.owner != owner || o.lastRejection.open != n {
-		o.lastRejection.owner, o.lastRejection.open = owner, n
-		o.lastRejection.rejection = shareError(owner, n, o.scheduleCounts()[owner], share)
+
+	last := &o.lastRejection
+	if last.owner != owner || last.open != n || last.purpose != p {
+		last.owner, last.open, last.purpose = owner, n, p
+		last.rejection = shareError(owner, n, o.scheduleCounts()[owner], share).Retry(limitRetryAfter(p))
 	}
-	return o.lastRejection.rejection
+	return last.rejection
 }
 
-func shareError(owner string, open, schedules, share int64) error {
+// limitRetryAfter returns how long a caller should wait at a limit on open jobs. A follow-up keeps a worker waiting,
+// and there is room for it as soon as another job with a follow-up ends.
+func limitRetryAfter(p purpose.Purpose) time.Duration {
+	if p == purpose.FollowUp {
+		return busyRetryAfter
+	}
+	return fullRetryAfter
+}
+
+func shareError(owner string, open, schedules, share int64) *jobs.Error {
 	has := fmt.Sprintf("%d open jobs", open)
 	if schedules > 0 {
 		has += ", including " + jobs.Plural(schedules, "schedule")
 	}
 	return jobs.Errorf(jobs.CodeLimited, "client %q has %s, and %d is the limit of one client (--max-client-jobs): try again when some have ended, or cancel some",
-		owner, has, share).Retry(fullRetryAfter)
+		owner, has, share)
 }
 
 // recheckRejected decides the final outcomes of the jobs that exceeded their owner's share; over has their

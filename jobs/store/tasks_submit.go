@@ -114,7 +114,7 @@ func (w *intakeWriter) submitPending() error {
 func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 	rows := make([]row, len(group))
 	for i, s := range group {
-		if s.followsRefusal() || w.parked.has(s.job.ID) || w.counts.checkOpenLimits(s.job.Owner) != nil {
+		if s.followsRefusal() || w.parked.has(s.job.ID) || w.counts.checkOpenLimits(s.job.Owner, s.purpose) != nil {
 			return 0, nil
 		}
 		rows[i].job = s.job.Born(w.opt.Node, w.rows.stamp(), nil)
@@ -168,7 +168,7 @@ func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, p purpos
 // checkLimits returns an error if a new job would exceed a limit.
 func (w *intakeWriter) checkLimits(o *jobs.Order, j *jobs.Job, p purpose.Purpose) (refusal, err error) {
 	if j.Kind != jobs.CronKind { // a schedule can be changed or removed at the limit; see CheckOpenJobs
-		refusal = w.counts.checkOpenLimits(j.Owner)
+		refusal = w.counts.checkOpenLimits(j.Owner, p)
 	}
 	if refusal == nil {
 		refusal = w.refs.checkQuota(j.Owner, p, uploadsOf(o)...)

@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/worker"
 	"workmanager/web/client"
@@ -31,6 +32,10 @@ const (
 	submitPause = 250 * time.Millisecond
 	// maxSubmits ends the filling of a node that refuses nothing.
 	maxSubmits = 400
+	// callerPause is no divisor of a worker's delays, so that the calls do not coincide.
+	callerPause = 17 * time.Millisecond
+	// shortLease is the lease of jobs that outlast it.
+	shortLease = 2 * time.Second
 )
 
 // workload describes the jobs of a backlog.
@@ -39,6 +44,7 @@ type workload struct {
 	isHash        bool
 	batch         int // jobs per submit
 	input, output int // the most bytes per job
+	outlastsLease bool
 }
 
 // backlog is the jobs with which a test fills one node or a pair. It submits them to node x.
@@ -48,7 +54,8 @@ type backlog struct {
 	running []*virtualNode
 	owner   string // the client that submits; "" for an operator
 
-	accepted []jobs.ID
+	accepted    []jobs.ID
+	stopCallers context.CancelFunc // see startCallers
 
 	mu   sync.Mutex      // guards runs
 	runs map[jobs.ID]int // how often each job has started
@@ -173,6 +180,31 @@ func (n *virtualNode) newClient() *client.Client {
 	return &client.Client{URLs: n.client.URLs, HTTP: &http.Client{Transport: &http.Transport{DialContext: dial}}}
 }
 
+// startCallers submits a backlog. Then each of count callers repeats call, whatever its response, until stopCallers.
+func (b *backlog) startCallers(count int, call func(last jobs.ID) (method, path string, body []byte)) {
+	b.must(b.submit(24, b.input))
+	method, path, body := call(b.accepted[len(b.accepted)-1])
+	ctx, cancel := context.WithCancel(b.ctx)
+	b.stopCallers = cancel
+
+	for _, n := range b.running {
+		for range count {
+			c := n.newClient()
+			b.pending.Go(func() {
+				for ctx.Err() == nil {
+					req := jobstest.Must(http.NewRequestWithContext(ctx, method, c.URLs[0]+path, bytes.NewReader(body)))
+					if resp, err := c.HTTP.Do(req); err == nil {
+						_, _ = io.Copy(io.Discard, resp.Body) // for the reuse of the connection
+						_ = resp.Body.Close()
+					}
+					time.Sleep(callerPause)
+				}
+			})
+		}
+	}
+	b.sleep(3 * time.Second) // uses up the burst of a rate limit
+}
+
 // startWorkers runs a worker at each node until the test ends.
 func (b *backlog) startWorkers() {
 	b.logf("start the workers")
@@ -184,6 +216,9 @@ func (b *backlog) startWorkers() {
 				err = worker.Run(b.ctx, worker.Config{Name: name, Instance: name, Cores: 1}, countingSource{c, b})
 			} else {
 				options := client.ServeOptions{Worker: name, Concurrency: 2, Log: slog.New(slog.DiscardHandler)}
+				if b.outlastsLease {
+					options.Lease = shortLease
+				}
 				err = c.Serve(b.ctx, backlogKind, options, b.handle)
 			}
 
@@ -198,6 +233,9 @@ func (b *backlog) startWorkers() {
 func (b *backlog) handle(_ context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
 	b.countRun(job.ID)
 	time.Sleep(10 * time.Millisecond) // so that the nodes measure their disks again
+	if b.outlastsLease {
+		time.Sleep(shortLease * 3 / 2)
+	}
 
 	inputBytes, err := io.Copy(io.Discard, input)
 	size := int(inputBytes) * b.output / b.input

@@ -4,6 +4,8 @@ package pairtest
 
 import (
 	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 )
 
@@ -21,6 +24,7 @@ var (
 	rowsToRows   = workload{name: "inputs and outputs in rows", batch: 10, input: content.SmallBytes, output: kib}
 	filesToRows  = workload{name: "outputs in rows", batch: 1, input: 64 * kib, output: content.SmallBytes}
 	filesToFiles = workload{name: "outputs in files", batch: 1, input: 64 * kib, output: 32 * kib}
+	longJobs     = workload{name: "jobs that outlast a lease", batch: 1, input: 64, output: 64, outlastsLease: true}
 )
 
 // limitCase is a limit that refuses new jobs, but must not stop the workers.
@@ -97,6 +101,94 @@ var limitCases = []limitCase{
 			b.shrinkWAL()
 		},
 	},
+	{
+		name: "the open jobs", flag: "max-open-jobs", refusal: "--max-open-jobs",
+		workloads: []workload{hashJobs, rowsToRows},
+		configure: func(b *backlog) {
+			b.setLimits(func(l *jobs.Limits) { l.OpenJobs = 100 })
+		},
+	},
+	{
+		name: "a client's open jobs", flag: "max-client-jobs", refusal: "--max-client-jobs",
+		workloads: []workload{rowsToRows},
+		configure: func(b *backlog) {
+			b.owner = "ann"
+			b.setLimits(func(l *jobs.Limits) { l.ClientJobs = 30 })
+		},
+	},
+	{
+		name: "callers that wait for the last job", flag: "max-waiters", refusal: "long polls",
+		workloads: []workload{hashJobs, rowsToRows},
+		configure: func(b *backlog) {
+			b.setLimits(func(l *jobs.Limits) { l.Waiters = 2 * jobs.CallerShare })
+		},
+		beforeFill: func(b *backlog) {
+			b.startCallers(3, func(last jobs.ID) (string, string, []byte) {
+				return "GET", "/v1/jobs/" + last.String() + "?wait=50", nil
+			})
+		},
+		makeRoom: func(b *backlog) { b.stopCallers() },
+	},
+	{
+		name: "callers that ignore the rate", flag: "rate", refusal: "(--rate)",
+		workloads: []workload{hashJobs, longJobs},
+		configure: func(b *backlog) {
+			b.setLimits(func(l *jobs.Limits) { l.Rate = 10 })
+		},
+		beforeFill: func(b *backlog) {
+			b.startCallers(1, func(jobs.ID) (string, string, []byte) { return "GET", "/healthz", nil })
+		},
+		makeRoom: func(b *backlog) { b.stopCallers() },
+	},
+	{
+		name: "callers that ignore the rate of bytes", flag: "rate-bytes", refusal: "(--rate-bytes)",
+		workloads: []workload{longJobs},
+		configure: func(b *backlog) {
+			b.setLimits(func(l *jobs.Limits) { l.RateBytes = 4 * kib })
+		},
+		beforeFill: func(b *backlog) {
+			b.startCallers(1, func(jobs.ID) (string, string, []byte) { return "PUT", "/enqueue?iterations=1", make([]byte, 8*mib) })
+		},
+		makeRoom: func(b *backlog) {
+			b.stopCallers()
+			b.sleep(time.Minute)
+		},
+	},
+}
+
+// harmlessLimits says why each of the other limits cannot stop a worker.
+var harmlessLimits = map[string]string{
+	"max-data-bytes":        "it refuses one new job",
+	"max-line-bytes":        "it refuses one new job",
+	"max-batch-jobs":        "it ends one batch of new jobs",
+	"max-input-bytes":       "it refuses one new job, or fails the one whose output is too large",
+	"max-top":               "it shortens a pull",
+	"max-tries":             "a valid token still works from the same address",
+	"max-workers":           "it bounds the fleet, whose workers keep working",
+	"max-launches-per-hour": "it delays new workers, and ends none",
+}
+
+// Guarantee: overload.
+func TestLimits_eachFlagIsTestedOrHarmlessOrInTheManual(t *testing.T) {
+	section := func(page, heading string) string {
+		_, text, _ := strings.Cut(string(jobstest.Must(os.ReadFile("../../web/docs/"+page))), heading+"\n")
+		text, _, _ = strings.Cut(text, "\n#")
+		return text
+	}
+	stalls := section("limits.md", "### What still stalls")
+	// A test of node/cli compares cli.md with the command.
+	flags := regexp.MustCompile("(?m)^\\| `--((?:max-|rate)[a-z-]*)").FindAllStringSubmatch(section("cli.md", "## workmanager node"), -1)
+	if len(flags) < len(harmlessLimits) {
+		t.Fatalf("got %d flags from cli.md, want all of node's limits", len(flags))
+	}
+
+	for _, match := range flags {
+		flag := match[1]
+		isTested := slices.ContainsFunc(limitCases, func(c limitCase) bool { return c.flag == flag })
+		if !isTested && harmlessLimits[flag] == "" && !strings.Contains(stalls, "`--"+flag+"`") {
+			t.Errorf("--%s: add it to limitCases, to harmlessLimits, or to \"What still stalls\" in limits.md", flag)
+		}
+	}
 }
 
 // shrinkWAL scales the WAL down with a limit of a few MiB, which the usual one would fill by itself.
@@ -117,7 +209,7 @@ func (b *backlog) removeOtherFiles() {
 	}
 }
 
-// Guarantee: full-disks.
+// Guarantee: full-disks, overload.
 func TestLimits_fullNodesFinishTheirBacklog(t *testing.T) {
 	t.Parallel()
 	for _, c := range limitCases {

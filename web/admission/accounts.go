@@ -33,6 +33,17 @@ const (
 
 var placeNames = [numPlaces]string{"long polls and streams", "batches", "long polls of channels"}
 
+// Traffic is a class of requests with its own allowance of a caller's rate limits. Producers and workers often share a
+// token, and the submits of the former must not cost the latter their leases.
+type Traffic int
+
+// The classes of traffic.
+const (
+	OtherTraffic Traffic = iota
+	LeaseTraffic         // leases, renewals and reports
+	numTraffic
+)
+
 // BusyRetry is the Retry-After value used when the time until capacity frees up is unknown.
 const BusyRetry = time.Second
 
@@ -48,7 +59,7 @@ const (
 	// minBurstBytes is the minimum burst of a byte rate limit. It must cover one read of a body.
 	minBurstBytes = 1 << 20
 
-	// maxAccounts bounds the accounts in memory, some 500 bytes each.
+	// maxAccounts bounds the accounts in memory, some 700 bytes each.
 	maxAccounts = 16_384
 	// accountIdleTimeout is how long an unused, idle account is kept.
 	accountIdleTimeout = time.Minute
@@ -58,10 +69,10 @@ const (
 
 // account holds the rate limiters and open long requests of one token or address.
 type account struct {
-	callerName    string        // the caller's name in errors
-	requests      *rate.Limiter // nil means no limit
-	bytes         *rate.Limiter // nil means no limit
-	unknownTokens *rate.Limiter // only for an address; nil means no limit
+	callerName    string                    // the caller's name in errors
+	requests      [numTraffic]*rate.Limiter // nil means no limit
+	bytes         [numTraffic]*rate.Limiter // nil means no limit
+	unknownTokens *rate.Limiter             // only for an address; nil means no limit
 	longRequests  [numPlaces]atomic.Int64
 	lastUsed      time.Time // guarded by accounts.mu
 }
@@ -123,7 +134,11 @@ func (t *accounts) get(key accountKey, now time.Time) *account {
 	a := t.byKey[key]
 	if a == nil {
 		t.makeRoom(now)
-		a = &account{callerName: key.String(), requests: newRateLimiter(t.limits.Rate, 1), bytes: newRateLimiter(t.limits.RateBytes, minBurstBytes)}
+		a = &account{callerName: key.String()}
+		for traffic := range numTraffic {
+			a.requests[traffic] = newRateLimiter(t.limits.Rate, 1)
+			a.bytes[traffic] = newRateLimiter(t.limits.RateBytes, minBurstBytes)
+		}
 		if key.addr.IsValid() && t.limits.Tries > 0 {
 			a.unknownTokens = rate.NewLimiter(rate.Limit(float64(t.limits.Tries)/60), t.limits.Tries)
 		}
@@ -172,8 +187,10 @@ func (a *account) isIdle(now time.Time) bool {
 			return false
 		}
 	}
-	if a.bytes != nil && a.bytes.TokensAt(now) < 0 {
-		return false
+	for _, l := range a.bytes {
+		if l != nil && l.TokensAt(now) < 0 {
+			return false
+		}
 	}
 	return a.unknownTokens == nil || a.unknownTokens.TokensAt(now) >= float64(a.unknownTokens.Burst())-1
 }
@@ -194,13 +211,13 @@ func timeUntilTokens(l *rate.Limiter, now time.Time, n float64) time.Duration {
 }
 
 // admit charges a request, or returns the reason for rejection.
-func (a *account) admit(now time.Time) (refusal, error) {
-	if l := a.bytes; l != nil {
+func (a *account) admit(now time.Time, traffic Traffic) (refusal, error) {
+	if l := a.bytes[traffic]; l != nil {
 		if wait := timeUntilTokens(l, now, -maxDebt*float64(l.Limit())); wait > 0 {
 			return refusedBytes, jobs.Errorf(jobs.CodeLimited, "%s: more than %d bytes per second, the limit per caller (--rate-bytes)", a.callerName, int64(l.Limit())).Retry(wait)
 		}
 	}
-	if l := a.requests; l != nil && !l.AllowN(now, 1) {
+	if l := a.requests[traffic]; l != nil && !l.AllowN(now, 1) {
 		return refusedRate, jobs.Errorf(jobs.CodeLimited, "%s: more than %d requests per second, the limit per caller (--rate)", a.callerName, int64(l.Limit())).Retry(timeUntilTokens(l, now, 1))
 	}
 	return 0, nil
@@ -220,6 +237,7 @@ type admission struct {
 	context.Context //nolint:containedctx // the type is itself a context
 	caller          auth.Caller
 	isAuthenticated bool
+	traffic         Traffic
 	addr            netip.Addr
 	accounts        [2]*account // the address's account and the token's account; nil entries are not charged
 }
@@ -246,7 +264,7 @@ func (g *Gate) admit(a *admission, now time.Time) error {
 		if acc == nil {
 			continue
 		}
-		if why, err := acc.admit(now); err != nil {
+		if why, err := acc.admit(now, a.traffic); err != nil {
 			g.refused.count(why)
 			return err
 		}
@@ -264,11 +282,12 @@ func (a *admission) Charge(n int) (wait time.Duration) {
 	}
 	now := time.Now()
 	for _, acc := range a.accounts {
-		if acc == nil || acc.bytes == nil {
+		if acc == nil || acc.bytes[a.traffic] == nil {
 			continue
 		}
-		for left, burst := n, acc.bytes.Burst(); left > 0; left -= burst {
-			r := acc.bytes.ReserveN(now, min(left, burst))
+		limiter := acc.bytes[a.traffic]
+		for left, burst := n, limiter.Burst(); left > 0; left -= burst {
+			r := limiter.ReserveN(now, min(left, burst))
 			wait = max(wait, r.DelayFrom(now))
 		}
 	}

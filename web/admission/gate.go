@@ -102,9 +102,9 @@ func (g *Gate) isUnlimited(remote netip.Addr) bool {
 	return g.Open && remote.IsLoopback() && !g.proxies.Contains(remote)
 }
 
-// Guard wraps h so that only the allowed roles can call it, within each caller's rate limits. It puts
-// the caller's rights into the request's context.
-func (g *Gate) Guard(allowed auth.Role, h Handler) Handler {
+// Guard wraps h so that only the allowed roles can call it, within each caller's rate limits for that
+// traffic. It puts the caller's rights into the request's context.
+func (g *Gate) Guard(allowed auth.Role, traffic Traffic, h Handler) Handler {
 	// The role Peer is the other node, which must show a certificate even if no tokens are required.
 	// So a route is protected if it allows no other role, or if the node requires tokens.
 	isProtected := allowed&^auth.Peer == 0 || !g.Open
@@ -121,7 +121,7 @@ func (g *Gate) Guard(allowed auth.Role, h Handler) Handler {
 		}
 		addr := AddrOf(r)
 		now := time.Now()
-		a := &admission{Context: r.Context(), addr: addr}
+		a := &admission{Context: r.Context(), addr: addr, traffic: traffic}
 		if !needsAuth {
 			if allowed != auth.Peer {
 				a.accounts[0] = g.account(addr, now)

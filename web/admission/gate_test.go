@@ -103,7 +103,7 @@ func TestGuard_grantsNoRightsOnAPublicRoute(t *testing.T) {
 			r := httptest.NewRequest("GET", "/", nil)
 			r.RemoteAddr = remote
 			var got bool
-			err := g.Guard(may, func(_ http.ResponseWriter, r *http.Request) error {
+			err := g.Guard(may, OtherTraffic, func(_ http.ResponseWriter, r *http.Request) error {
 				got = rights.Of(r.Context()).IsGranted
 				return nil
 			})(httptest.NewRecorder(), r)
@@ -157,7 +157,7 @@ func TestAccounts_are_bounded(t *testing.T) {
 	table.get(addr(2), now).longRequests[PlaceWait].Add(1)
 	owes := table.get(addr(3), now)
 	for range 100 {
-		owes.bytes.ReserveN(now, 2<<20)
+		owes.bytes[OtherTraffic].ReserveN(now, 2<<20)
 	}
 	tried := table.get(addr(4), now)
 	for range 60 {

@@ -21,6 +21,9 @@ const (
 	// node stores jobs without their headers because its peer runs an earlier release. Such a release does not send it.
 	HeaderHeadersStored = "Workmanager-Headers-Stored"
 
+	// HeaderFollowUp is "true" in a submit or an upload by a running job, which may then pass the limits a little.
+	HeaderFollowUp = "Workmanager-Follow-Up"
+
 	// HeaderLookup, in a request for a LeaseBatch, names a kind. See BatchJob.Found.
 	HeaderLookup = "Workmanager-Lookup"
 
