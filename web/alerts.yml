@@ -175,6 +175,14 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} is rejecting {{ $value }} requests per second because it is busy.
           runbook: web/docs/alerts.md#workmanageroverloaded
+      # The count dips below the limit whenever a job ends, so the rule takes its recent maximum.
+      - alert: WorkmanagerJobLimitReached
+        expr: max by (job, cluster) (max_over_time(workmanager_open_jobs[5m]) >= workmanager_open_jobs_limit or max_over_time(workmanager_client_open_jobs_most[5m]) >= (workmanager_client_open_jobs_limit > 0))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: New jobs are refused, because the queue is at --max-open-jobs or a client is at --max-client-jobs.
+          runbook: web/docs/alerts.md#workmanagerjoblimitreached
       - alert: WorkmanagerCertificateEnds
         expr: workmanager_certificate_expiry_timestamp_seconds - time() < 21 * 86400
         labels: {severity: warning}

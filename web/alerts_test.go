@@ -103,6 +103,10 @@ var healthy = map[string]string{
 	`workmanager_jobs{job="workmanager",instance="a",state="leased"}`:                                     "2x480",
 	`workmanager_jobs{job="workmanager",instance="a",state="failed"}`:                                     "3x480",
 	`workmanager_iterations_total{job="workmanager",instance="a"}`:                                        "0+1000000x480",
+	`workmanager_open_jobs{job="workmanager",instance="a"}`:                                               "7x480",
+	`workmanager_open_jobs_limit{job="workmanager",instance="a"}`:                                         "8x480",
+	`workmanager_client_open_jobs_most{job="workmanager",instance="a"}`:                                   "5x480",
+	`workmanager_client_open_jobs_limit{job="workmanager",instance="a"}`:                                  "0x480",
 	`workmanager_alarms_total{job="workmanager",instance="a"}`:                                            "0x480",
 	`workmanager_compare_alarms_total{job="workmanager",instance="a"}`:                                    "0x480",
 	`workmanager_requests_refused_total{job="workmanager",instance="a",code="internal"}`:                  "0x480",
@@ -156,6 +160,7 @@ var ills = map[string]map[string]string{
 	"WorkmanagerLeasesLost":          {`workmanager_leases_lost_total{job="workmanager",instance="a"}`: "0+2x480"},
 	"WorkmanagerWorkerWrong":         {`workmanager_workers_quarantined{job="workmanager",instance="a"}`: "1x480"},
 	"WorkmanagerOverloaded":          {`workmanager_requests_refused_total{job="workmanager",instance="a",code="busy"}`: "0+120x480"},
+	"WorkmanagerJobLimitReached":     {`workmanager_open_jobs{job="workmanager",instance="a"}`: strings.Repeat("8 7 7 ", 160)},
 	"WorkmanagerCertificateEnds":     {`workmanager_certificate_expiry_timestamp_seconds{job="workmanager",instance="a",certificate="node"}`: "1800000x480"},
 	"WorkmanagerFleetPaused":         {`workmanager_fleet_paused{job="workmanager",instance="a"}`: "1x480"},
 	"WorkmanagerLaunchesRefused":     {`workmanager_fleet_refused_jobs{job="workmanager",instance="a",code="VcpuLimitExceeded"}`: "3x480"},
@@ -204,6 +209,8 @@ func TestAlerts_fire(t *testing.T) {
 		`workmanager_fleet_leader{job="workmanager",instance="a"}`: "0x480",
 	})
 	add("WorkmanagerQueueDown", map[string]string{`up{job="workmanager",instance="a"}`: "0x480", `up{job="workmanager",instance="b"}`: ""}) // a single node
+	add("WorkmanagerJobLimitReached", map[string]string{`workmanager_client_open_jobs_limit{job="workmanager",instance="a"}`: "5x480"})
+	add("well", map[string]string{`workmanager_open_jobs{job="workmanager",instance="a"}`: "7x473 8 7x5"}) // a single burst
 	otherPair := func(c, d string) map[string]string {
 		return map[string]string{
 			`up{job="workmanager",cluster="other",instance="c"}`:                                 c,

@@ -68,6 +68,8 @@ func TestMetrics(t *testing.T) {
 		`workmanager_content_bytes_limit 138`,
 		`workmanager_content_damaged_total 151`,
 		`workmanager_content_lost_jobs_total 152`,
+		`workmanager_open_jobs 12490`,
+		`workmanager_open_jobs_limit 2e+07`,
 		`workmanager_client_open_jobs_limit 5e+06`,
 		`workmanager_client_open_jobs_most 12000`,
 		`workmanager_clients_with_open_jobs 3`,

@@ -4363,6 +4363,8 @@ components:
         wal_bytes: {type: integer, format: int64, minimum: 0}
         disk_free_bytes: {type: integer, format: int64, minimum: 0}
         last_backup_at: {type: string, format: date-time, description: When the last complete backup of this node started; absent if there was none.}
+        open_jobs: {type: integer, format: int64, minimum: 0, description: 'The open jobs of all kinds at both nodes, with schedules and other stored settings; absent if there are none. It may exceed `max_open_jobs`.'}
+        max_open_jobs: {type: integer, format: int64, minimum: 1, description: 'The limit on `open_jobs` at this node, `--max-open-jobs`. Submissions above the limit return 503.'}
         max_input_bytes: {type: integer, format: int64, minimum: 1, description: 'The limit on one input, file or output of a program job.'}
         writable: {type: boolean, description: 'False if the disk is full or nearly full, or the node cannot commit; submissions then return 507 or 503.'}
         write_problem: {type: string, minLength: 1, description: Why the node is not writable.}

@@ -43,6 +43,7 @@ func busyStatus() api.Status {
 		Jobs: 12480, Workers: 2, Node: "a", Version: "1.2.3", Boot: "b1", StartedAt: now.Add(-time.Hour), Now: now,
 		Queued: 12480, Leased: 7, Completed: 90210, Failed: 3, Cancelled: 2, Pulled: 11,
 		RemainingIterations: 1.25e10, OldestQueuedAt: &oldest,
+		OpenJobs: 12_490, MaxOpenJobs: 20_000_000,
 		RateIterations: 6.4e6, RateCompleted: 6.3, RateEnqueued: 0.4,
 		Retention: "720h0m0s", RetentionSecs: 2592000, StoreBytes: 41 << 20, WALBytes: 2 << 20, DiskFreeBytes: 88 << 30,
 		SpaceWarning: &api.SpaceWarning{Problem: "the database will outgrow the disk", Advice: "set --retention to 2d"},

@@ -93,7 +93,7 @@ func TestManual_keepsReleasedAddresses(t *testing.T) {
 // Released alerts, messages, dashboards and manuals refer to these headings. An empty list stands for the page itself.
 func TestManual_keepsReleasedAnchors(t *testing.T) {
 	const alerts = `backupold blobslost certificateends clocksdiffer commitsslow diskfillsup fleetatmax fleetidle
-		fleetpaused historyoutgrowsdisk internalerrors jobsfail kindunserved launchesrefused leaseslost nodata nodedown
+		fleetpaused historyoutgrowsdisk internalerrors joblimitreached jobsfail kindunserved launchesrefused leaseslost nodata nodedown
 		notwritable overloaded pairnotinstep queuedown queueold replicationlags rowsdamaged schedulefailing stalled
 		valuesdisagree versionsdiffer workerwrong`
 	released := map[string][]string{

@@ -139,6 +139,15 @@ func TestShare(t *testing.T) {
 			t.Errorf("GET %s of the operator: %+v, want 5 refused and nothing of its own", path, c)
 		}
 	}
+	for who, want := range map[string]string{"alice": "you have", "bob": "", "operator": "a client has"} {
+		_, text := o.do(who, "GET", "/v1/status", "")
+		if want == "" && strings.Contains(text, "job_limit") {
+			t.Errorf("status of %s: got %s, want no warning of another client's limit", who, text)
+		}
+		if want != "" && !strings.Contains(text, want+" 5 open jobs, and --max-client-jobs is 5") {
+			t.Errorf("status of %s: got %s, want the warning %q", who, text, want)
+		}
+	}
 	_, metrics := o.do("operator", "GET", "/metrics", "")
 	for _, line := range []string{"workmanager_client_open_jobs_limit 5", "workmanager_client_open_jobs_most 5", "workmanager_clients_with_open_jobs 2", "workmanager_client_jobs_refused_total 5"} {
 		if !strings.Contains(metrics, "\n"+line+"\n") {

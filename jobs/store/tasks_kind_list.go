@@ -12,11 +12,10 @@ import (
 // kindList has the job counts of the kinds as of the last commit. A commit updates only the kinds that it
 // has changed. It is safe for concurrent use.
 type kindList struct {
-	// Only the writer uses these.
-	isLoaded bool
-	open     int64 // the open jobs of all kinds, including registry entries
+	isLoaded bool // only the writer uses it
 
-	mu     sync.RWMutex // guards the rest
+	mu     sync.RWMutex // guards the rest against readers; the writer alone changes it
+	open   int64        // the open jobs of all kinds, including registry entries
 	sorted []jobs.KindCount
 	lost   int64 // the lost attempts of all kinds, including those that no longer have jobs
 }
@@ -100,6 +99,14 @@ func (w *kindWriter) open() int64 {
 		n += w.byKind[kind].Open - old.Open
 	}
 	return n
+}
+
+// OpenJobs returns the count to which Limits.OpenJobs applies, as of the last commit. It includes registry entries,
+// such as schedules.
+func (s *JobTable) OpenJobs() int64 {
+	s.kindList.mu.RLock()
+	defer s.kindList.mu.RUnlock()
+	return s.Counts().Open + s.kindList.open
 }
 
 // Kinds returns the job counts per kind as of the last commit. Queued includes leased jobs.

@@ -32,6 +32,7 @@ var Rules = map[string]Rule{
 	"rows_damaged":     {Severity: Critical, Topic: PeerTopic, FailsDoctor: true, InStatus: true, OnDashboard: true},
 	"program_conflict": {Severity: Critical, Topic: "programs", FailsDoctor: true, InStatus: true, OnDashboard: true, OfQueue: true},
 	"space":            {Severity: Warning, Topic: "history", InStatus: true, OnDashboard: true},
+	"job_limit":        {Severity: Warning, Topic: "limits", InStatus: true, OnDashboard: true, OfQueue: true},
 	"stranded":         {Severity: Warning, Topic: "fleet", InStatus: true, OnDashboard: true, OfQueue: true},
 
 	// The jobs run, but at a higher price.

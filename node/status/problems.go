@@ -57,6 +57,7 @@ var DefaultThresholds = Thresholds{MaxLag: InFlight}
 func Problems(s *api.Status, limits Thresholds) []*Problem {
 	var l problemList
 	l.checkStorage(s)
+	l.checkOpenJobs(s)
 	l.checkValues(s)
 	l.checkPeer(s, limits.MaxLag)
 	l.checkCertificates(s)
@@ -121,6 +122,25 @@ func (l *problemList) checkStorage(s *api.Status) {
 	}
 	if w != nil {
 		l.add("space", w.Advice, "space is running out: %s", w.Problem).Brief = w.Problem + " (" + w.Advice + ")"
+	}
+}
+
+// checkOpenJobs reports each limit on open jobs that is reached. A client is warned of its own count only.
+func (l *problemList) checkOpenJobs(s *api.Status) {
+	check := func(subject string, open, limit int64, flag string) {
+		if limit == 0 || open < limit {
+			return
+		}
+		advice := "raise " + flag + " at each node, or cancel jobs; more workers help only if the jobs are due"
+		p := l.add("job_limit", advice, "new jobs are refused: %s %s, and %s is %s", subject, jobs.Plural(open, "open job"), flag, jobs.Commas(limit))
+		p.Key = flag
+	}
+
+	check("the queue has", s.OpenJobs, s.MaxOpenJobs, "--max-open-jobs")
+	if c := &s.Clients; c.OwnOpenJobs != nil {
+		check("you have", *c.OwnOpenJobs, c.MaxOpenJobs, "--max-client-jobs")
+	} else {
+		check("a client has", c.MostOpenJobs, c.MaxOpenJobs, "--max-client-jobs")
 	}
 }
 

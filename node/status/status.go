@@ -35,6 +35,7 @@ type Config struct {
 	ReceiptKey    ed25519.PublicKey
 	StartedAt     time.Time
 	Retention     time.Duration
+	MaxOpenJobs   int64
 	MaxClientJobs int64
 	MaxStoreBytes int64
 	IsPrivate     bool // see api.Status.Private
@@ -168,6 +169,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 		Boot: r.store.JobTable.Boot().String(), StartedAt: r.cfg.StartedAt.UTC(), Now: now.UTC(),
 		ReceiptKey: hex.EncodeToString(r.cfg.ReceiptKey), KeyScope: api.KeyScope{Cluster: r.cfg.Cluster},
 		Leased: localLeased + peer.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled, Pulled: c.Pulled,
+		OpenJobs: r.store.JobTable.OpenJobs(), MaxOpenJobs: r.cfg.MaxOpenJobs,
 		RemainingIterations: max(c.Remaining.Float()-q.Unsaved.Add(peerLoad.Unsaved).Float(), 0), OldestQueuedAt: oldest,
 		RateIterations: q.PerSecond.Iterations, RateCompleted: q.PerSecond.Completed, RateEnqueued: q.PerSecond.Enqueued,
 		Retention: r.cfg.Retention.String(), RetentionSecs: r.cfg.Retention.Seconds(),

@@ -389,6 +389,11 @@ type Status struct {
 	Alarms        int64       `json:"alarms"` // number of conflicting values for a job, plus the number of ProgramConflicts
 	Cache         CacheStatus `json:"cache"`
 
+	// OpenJobs counts the open jobs of all kinds, with schedules and other stored settings. New jobs are refused
+	// while it is at least MaxOpenJobs, the value of --max-open-jobs. Both are 0 before 0.14.0.
+	OpenJobs    int64 `json:"open_jobs,omitempty"`
+	MaxOpenJobs int64 `json:"max_open_jobs,omitempty"`
+
 	// HistorySince is how far back the ended jobs reach. It is nil if there are none.
 	HistorySince *time.Time `json:"history_since,omitempty"`
 	// MinRetentionSecs is how long ended jobs are kept when space is short. It is 0 without --min-retention.

@@ -295,8 +295,8 @@ func describeClientLimit(s api.Status) []string {
 		return nil
 	case limit == 0:
 		return []string{fmt.Sprintf("You have %s.", jobs.Plural(*openJobs, "open job"))}
-	case *openJobs >= limit:
-		return []string{fmt.Sprintf("You have %s, the limit per client; new jobs are rejected until some finish.", jobs.Plural(*openJobs, "open job"))}
+	case *openJobs >= limit: // printProblems reports it
+		return nil
 	}
 	return []string{fmt.Sprintf("You have %s; the limit per client is %s.", jobs.Plural(*openJobs, "open job"), jobs.Commas(limit))}
 }

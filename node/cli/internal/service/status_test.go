@@ -164,12 +164,25 @@ func TestDescribeClientLimit(t *testing.T) {
 	for want, c := range map[string]api.ClientsStatus{
 		"":                     {MaxOpenJobs: 5, MostOpenJobs: 5, WithOpenJobs: 1}, // an operator
 		"You have 1 open job.": {OwnOpenJobs: n(1)},
-		"You have 1,200 open jobs; the limit per client is 5,000,000.":                         {OwnOpenJobs: n(1200), MaxOpenJobs: 5_000_000},
-		"You have 5 open jobs, the limit per client; new jobs are rejected until some finish.": {OwnOpenJobs: n(5), MaxOpenJobs: 5},
+		"You have 1,200 open jobs; the limit per client is 5,000,000.": {OwnOpenJobs: n(1200), MaxOpenJobs: 5_000_000},
 	} {
 		if got := strings.Join(describeClientLimit(api.Status{Clients: c}), "\n"); got != want {
 			t.Errorf("shareOf(%+v) = %q, want %q", c, got, want)
 		}
+	}
+}
+
+func TestStatus_namesClientLimitOnce(t *testing.T) {
+	own := int64(5)
+	s := api.Status{Writable: true, Peer: api.PeerStatus{Session: api.SessionNone}, Clients: api.ClientsStatus{OwnOpenJobs: &own, MaxOpenJobs: 5}}
+	var out strings.Builder
+	if err := printStatus(&out, term.FormatTable, s, statusDetails{}); err != nil {
+		t.Fatal(err)
+	}
+
+	const want = "New jobs are refused: you have 5 open jobs, and --max-client-jobs is 5."
+	if got := out.String(); !strings.Contains(got, want) || strings.Count(got, "5 open jobs") != 1 {
+		t.Errorf("got\n%s\nwant the count only in %q", got, want)
 	}
 }
 
