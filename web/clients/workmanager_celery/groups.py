@@ -8,7 +8,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 
 import workmanager
 
@@ -34,8 +34,9 @@ class _Batcher:
     def add(self, job: workmanager.Submission) -> None:
         if self._client is None:
             self._client = clients.current()
+            context = copy_context()  # has the task's count of follow-ups
             with contextlib.suppress(RuntimeError):  # no thread can start while the interpreter exits
-                threading.Thread(target=self._run, name="workmanager-group", daemon=True).start()
+                threading.Thread(target=context.run, args=[self._run], name="workmanager-group", daemon=True).start()
         if not self._pending:
             self._deadline = time.monotonic() + _MAX_DELAY
         self._pending.append(job)

@@ -9,6 +9,7 @@ import time
 from collections import ChainMap
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
+from contextvars import copy_context
 from functools import partial
 from types import FrameType
 from typing import Any, NamedTuple
@@ -326,7 +327,9 @@ class TaskRequest:
         info = _lost_worker_info(reason)
         error = _exception_of(info)
         task = request.task
-        task.backend.mark_as_failure(request.id, error, request=request._context, store_result=request.store_errors)
+        _call_with_follow_ups(
+            task.backend.mark_as_failure, request.id, error, request=request._context, store_result=request.store_errors
+        )
         signals.task_failure.send(
             sender=task,
             task_id=request.id,
@@ -413,7 +416,7 @@ class _Watcher:
 
     def on_failure(self, original: Callable[..., object], exc_info: Any, *args: Any, **kwargs: Any) -> object:
         try:
-            return original(exc_info, *args, **kwargs)
+            return _call_with_follow_ups(original, exc_info, *args, **kwargs)
         finally:
             is_from_pool = not kwargs.get("return_ok")  # and not from the task's code
             is_killed = self._is_cancelled and is_from_pool
@@ -421,7 +424,7 @@ class _Watcher:
 
     def on_timeout(self, original: Callable[..., object], soft: bool, timeout: float) -> object:
         try:
-            return original(soft, timeout)
+            return _call_with_follow_ups(original, soft, timeout)
         finally:
             if not soft:
                 self._end(Outcome(Ending.FAILED, describe(TimeLimitExceeded(timeout))))
@@ -459,6 +462,29 @@ def _outcome_of_exception(exc_info: Any) -> Outcome:
         return Outcome(Ending.TERMINATED)
     description = getattr(exc_info, "workmanager_error", None) or describe(error)
     return Outcome(Ending.FAILED, description, exc_info.traceback or "")
+
+
+def mark_follow_ups() -> None:
+    """Make each task's first submits follow-ups. Celery sends retries and next steps between these two signals."""
+    signals.task_prerun.connect(_on_task_prerun, weak=False)
+    signals.task_postrun.connect(_on_task_postrun, weak=False)
+
+
+def _on_task_prerun(task: Any, **_: Any) -> None:
+    if not task.request.is_eager:  # an eager task is part of its caller
+        private.allow_follow_ups()
+
+
+def _on_task_postrun(task: Any, **_: Any) -> None:
+    if not task.request.is_eager:
+        private.allow_follow_ups(0)
+
+
+def _call_with_follow_ups(function: Callable[..., object], /, *args: Any, **kwargs: Any) -> object:
+    """Call a function that fails a task from outside, and so may send its error callbacks."""
+    context = copy_context()
+    context.run(private.allow_follow_ups)
+    return context.run(function, *args, **kwargs)
 
 
 def record_causes() -> None:

@@ -21,7 +21,7 @@ __version__ = "0.14.0"
 GONE_STATUSES = (404, 409, 410)  # of a request for a job or an input that the nodes no longer have
 
 # The client's __version__ cannot replace this check: old copies lack it, and copies from a checkout share ours.
-_NAMES = """_Failed _append_cause _claim_handler_socket _decode_json _encode_result
+_NAMES = """_Failed _allow_follow_ups _append_cause _claim_handler_socket _decode_json _encode_result
     _RESPONSE_TIMEOUT _Renewals _Request _ThreadRunner _Worker._admit _Worker._room _Worker.reconfigure _WorkerConfig
     Client._matching_jobs Client._new_worker Client._request Client._try_nodes Client.submit_many
     Attempt._is_logged Attempt._is_quiet Attempt._log_template Attempt._start"""
@@ -40,6 +40,7 @@ if _missing := [path for path in _NAMES.split() if not _has_name(path)]:
 
 Failed = workmanager._Failed
 Renewals = workmanager._Renewals
+allow_follow_ups = workmanager._allow_follow_ups
 append_cause = workmanager._append_cause
 claim_handler_socket = workmanager._claim_handler_socket
 

@@ -1,6 +1,7 @@
 """Tests of what only the Python client has. They need a node at WORKMANAGER_NODE."""
 
 import asyncio
+import collections
 import contextlib
 import contextvars
 import enum
@@ -66,6 +67,21 @@ def recording():
     records = []
     with mock.patch.object(workmanager.log, "handlers", [Recorder()]):
         yield records
+
+
+@contextlib.contextmanager
+def counting_follow_ups(node):
+    """Yield a counter that, after the block, has the jobs that were sent to a node by their follow-up header."""
+
+    def request(request, *args):
+        jobs = request.body.count(b"\n") if request.path == "/v1/jobs/batch" else 1
+        headers.extend(jobs * [request.headers.get("Workmanager-Follow-Up")])
+        return send(request, *args)
+
+    send, headers, counts = node.request, [], collections.Counter()
+    with mock.patch.object(node, "request", request):
+        yield counts
+    counts.update(headers)
 
 
 class NodeTest(unittest.TestCase):
@@ -367,6 +383,27 @@ class ModeTest(NodeTest):
             fed = pool.submit(feed)
             self.client.work("a", handler)
         fed.result()
+
+    def test_first_ten_jobs_of_each_attempt_are_follow_ups(self):
+        def handler(_):
+            client.submit(kind)
+            client.submit_many(8 * [{"kind": kind}] + [{"kind": kind, "data": "x" * 20_000}])
+            client.submit(kind)
+
+        def bulk_handler(_):
+            client.submit_many(15 * [{"kind": kind}])
+
+        async def async_handler(_):
+            await asyncio.gather(*(asyncio.to_thread(client.submit, kind) for _ in range(12)))
+
+        kind = self.kind + "-next"
+        for run in self.run_in_thread, self.run_in_loop, self.run_in_handler_process:
+            for function, others in (handler, 1), (bulk_handler, 5), (async_handler, 2):
+                with self.subTest(run.__name__ + function.__name__), workmanager.Client() as client:
+                    with counting_follow_ups(client._preferred) as counts:
+                        run(function, [{}, {}])
+                        client.submit(kind)
+                    self.assertEqual(counts, {"true": 20, None: 2 * others + 1})
 
     def test_each_failure_is_logged_once_in_its_own_context(self):
         def handler(job):
@@ -1216,6 +1253,22 @@ class GatheringTest(NodeTest):
                 yield futures
             finally:
                 gate.set()
+
+    def test_follow_up_neither_joins_nor_waits_for_other_calls(self):
+        def handler(_):
+            self.submit()
+
+        def intercept(request):
+            if "Workmanager-Follow-Up" in request.headers:
+                marked.append(request.path)
+
+        marked = []
+        fake = workmanager.FakeClient({"a": handler})
+        fake.submit("a")
+        with ThreadPoolExecutor() as pool, self.gathering(5 * [{}], intercept):
+            pool.submit(fake.drain)
+            wait_until(lambda: self.paths)
+        self.assertEqual(marked, [f"/v1/kinds/{self.kind}/jobs"])
 
     def test_gathered_call_has_the_result_of_a_lone_call(self):
         calls = [

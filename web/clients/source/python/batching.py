@@ -15,6 +15,7 @@ from urllib.parse import urlencode
 
 from .encoding import _encode, _given, _new_key, _option_text, _segment
 from .errors import Error
+from .follow_ups import _FOLLOW_UP_HEADER, _take_follow_up
 from .models import Job, Submission
 from .options import _MAX_INTEGERS, _check_duration, _options_to_send
 from .transport import _RESPONSE_TIMEOUT, _decode_json, _Failure, _Node, _Request
@@ -99,6 +100,11 @@ class _SubmitCall:
         headers = _given({"Content-Type": media_type, "Idempotency-Key": key})
         if "headers" in query:  # proxies log URLs
             headers["Workmanager-Headers"] = urlencode(query.pop("headers"))
+
+        self.is_follow_up = _take_follow_up()
+        if self.is_follow_up:
+            headers.update(_FOLLOW_UP_HEADER)
+
         self.request = _Request("POST", f"/v1/kinds/{_segment(submission.kind)}/jobs", query, body, headers)
         options.pop("ack", None)  # it belongs to the batch
         self.members = _given({"kind": _option_text(submission.kind), "key": key, **options})
@@ -124,7 +130,7 @@ def _batch_line(members: dict[str, Any], body: bytes) -> bytes:
 
 
 class _Submitter:
-    """Gathers the submits of concurrent threads that have equal ack.
+    """Gathers the submits of concurrent threads that have equal ack and is_follow_up.
 
     It has no thread of its own. A call leads a request at once if few are in flight, and otherwise waits.
     When a request ends, the oldest waiting call leads the next, which takes the other waiting calls along.
@@ -227,9 +233,11 @@ class _Submitter:
 
 
 def _submit_request(batch: Sequence[_SubmitCall]) -> _Request:
-    """Return the request for calls that have lines and equal ack."""
+    """Return the request for calls that have lines, and equal ack and is_follow_up."""
     request = _batch_request("/v1/jobs/batch", {"jobs": "true", "ack": batch[0].request.query.get("ack")}, batch)
     request.headers = {**request.headers, "Prefer": "return=minimal"}
+    if batch[0].is_follow_up:
+        request.headers = {**request.headers, **_FOLLOW_UP_HEADER}
     request.has_keys = all("key" in call.members for call in batch)
     return request
 

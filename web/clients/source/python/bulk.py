@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from .batching import (
@@ -97,7 +97,7 @@ class _BulkSubmit:
         return SubmitFailed(cause, self._stored, self._refused, unknown, unsent)
 
 
-def _count_batchable(calls: Iterable[_BulkCall]) -> int:
+def _count_batchable(calls: Sequence[_BulkCall]) -> int:
     """Return how many of the first calls may share a request.
 
     A node accepts a line after a refused one, so the jobs of a group share a request only if all are parallel.
@@ -105,7 +105,7 @@ def _count_batchable(calls: Iterable[_BulkCall]) -> int:
     is_parallel: dict[str, bool] = {}  # by group
     count = 0
     for call in itertools.islice(calls, _MAX_BATCH_LINES):
-        if not call.line:
+        if not call.line or call.is_follow_up != calls[0].is_follow_up:
             break
         if group := call.members.get("group"):
             if group in is_parallel and not (is_parallel[group] and "parallel" in call.members):

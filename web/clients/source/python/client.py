@@ -33,6 +33,7 @@ from .encoding import (
 )
 from .errors import Error, JobFailed, Unavailable, _reject_empty_time, log
 from .execution import Handler, _call_in_thread, _handlers, _LoopRunner, _NewRunner, _ThreadRunner, _WorkerConfig
+from .follow_ups import _FOLLOW_UP_HEADER, _take_follow_up
 from .handler_process import _HandlerProcess
 from .hangs import _PROBE_GRACE, _PROBE_TIMEOUT, _Stall
 from .models import Action, Duration, Filter, Job, Schedule, Submission, _HeadersFunction, _is_due
@@ -120,8 +121,8 @@ class Client:
         self._token = _trim(os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token or "")
         self._retry_for = retry_for
         self._header_source = _HeaderSource(headers)
-        # By process ID and ack. A forked child must not wait for its parent's requests or locks.
-        self._submitters: dict[tuple[int, object], _Submitter] = {}
+        # By process ID, ack and is_follow_up. A forked child must not wait for its parent's requests or locks.
+        self._submitters: dict[tuple[int, object, bool], _Submitter] = {}
         for node in self._nodes:
             if self._token and not node.is_private():
                 raise ValueError(f"{node.url}: a token is sent without TLS only to loopback; use https")
@@ -345,7 +346,11 @@ class Client:
     def run_schedule(self, name: str, *, owner: str | None = None) -> Job:
         """Submit a schedule's job now. It waits for the schedule's open jobs, unless the schedule has overlap."""
         path = f"/v1/schedules/{_segment(name)}/run"
-        request = _Request("POST", path, {"owner": owner}, b"", {"Idempotency-Key": _new_key()})
+        headers = {"Idempotency-Key": _new_key()}
+        if _take_follow_up():
+            headers.update(_FOLLOW_UP_HEADER)
+
+        request = _Request("POST", path, {"owner": owner}, b"", headers)
         return cast(Job, _decode_json(self._try_nodes(request)))
 
     def remove_schedule(self, name: str, *, owner: str | None = None) -> None:
@@ -454,7 +459,7 @@ class Client:
         deadline = time.monotonic() + self._retry_for
         call = _SubmitCall(submission)
         if len(call.request.body) <= _MAX_GATHERED_INPUT and self._preferred.takes_batches is not False:
-            key = os.getpid(), submission.options.get("ack")
+            key = os.getpid(), submission.options.get("ack"), call.is_follow_up
             submitter = self._submitters.get(key) or self._submitters.setdefault(key, _Submitter(self))
             submitter.try_once(call)
         return self._finish_submit(call, deadline - time.monotonic())

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union, cast
 
 from .encoding import _base64, _Content, _duration, _encode, _parse_delay, _zero_if_negative
 from .errors import Error, Permanent, Retry, Snooze, _describe_with_cause, _format_trace, _group_members, log
+from .follow_ups import _allow_follow_ups
 from .models import Duration
 from .options import _DAY, _check_kind
 from .timer import _Timer
@@ -140,6 +141,7 @@ class _Call:
             return Error("cancelled before the handler began")
         pid = os.getpid()
         self._context = contextvars.copy_context()
+        self._context.run(_allow_follow_ups)
         try:
             result = self._context.run(self.handler, self.job)
         except BaseException as error:  # including sys.exit, which would silently end the thread
