@@ -1,0 +1,32 @@
+"""Tasks that enqueue their next step, for service_follow_ups_test.go."""
+
+import contextlib
+import itertools
+
+import workmanager
+from django.db import transaction
+
+from .framework import task
+
+
+@task
+def second():
+    pass
+
+
+@task
+def first():
+    with transaction.atomic():
+        second.using(backend="on_commit").enqueue()
+
+
+@task
+async def afirst():
+    await second.aenqueue()
+
+
+def fill():
+    """Enqueue first steps until the nodes refuse one."""
+    with contextlib.suppress(workmanager.Unavailable):
+        for step in itertools.cycle([first, afirst]):
+            step.using(backend="impatient").enqueue()
