@@ -197,10 +197,11 @@ func TestDoctor_keys(t *testing.T) {
 }
 
 // startClosed runs a node of dir over TLS.
-func startClosed(t *testing.T, dir, name string) *harness.Node {
+func startClosed(t *testing.T, dir, name string, flags ...string) *harness.Node {
 	t.Helper()
 	addr := jobstest.ReserveAddr(t)
-	p := harness.Launch(t, "node "+name, harness.Binary, "node", "--keys", filepath.Join(dir, name), "--listen", addr, "--gossip", "", "--data-dir", filepath.Join(t.TempDir(), "data"), "--workers", "0", "--log-format", "text")
+	argv := []string{harness.Binary, "node", "--keys", filepath.Join(dir, name), "--listen", addr, "--gossip", "", "--data-dir", filepath.Join(t.TempDir(), "data"), "--workers", "0", "--log-format", "text"}
+	p := harness.Launch(t, "node "+name, append(argv, flags...)...)
 	n := &harness.Node{Process: p, Addr: addr, HTTP: harness.TLSClient(t, dir)}
 	harness.Poll(t, harness.UpTimeout, p.Name+" serves", func() string {
 		if !n.Running() {

@@ -85,6 +85,7 @@ func (c *Client) Batch(ctx context.Context, batch iter.Seq[Submission], ack jobs
 		}
 		ctx, cancel := context.WithCancelCause(ctx)
 		w := newWindow()
+		w.followUps = followUpsOf(ctx)
 		stop := context.AfterFunc(ctx, w.close)
 		fromContext := c.contextHeaders(ctx)
 		addHeaders := func(own map[string]string) map[string]string { return c.mergeHeaders(ctx, fromContext, own) }
@@ -127,7 +128,7 @@ func (b *batchCall) send(ctx context.Context, node *url.URL) (retry, error) {
 	// Cancel whatever remains of the request when this call returns.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r := request{method: http.MethodPost, path: "/v1/jobs/batch", query: ackQuery(b.ack)}
+	r := request{method: http.MethodPost, path: "/v1/jobs/batch", query: ackQuery(b.ack), isFollowUp: body.isFollowUp}
 	r.setHeader("Content-Type", api.MediaNDJSON)
 	b.token = b.c.token()
 	req, err := r.build(ctx, node, b.token, body)
@@ -160,7 +161,7 @@ func (b *batchCall) readOutcomes(ctx context.Context, resp *http.Response, sent 
 			b.c.lastGoodNode.Store(b.node())
 			return noRetry, nil
 		}
-		if errors.Is(err, io.EOF) && sent.isAcknowledged() { // endEarly ended the request; send the rest in a new one
+		if errors.Is(err, io.EOF) && sent.isAcknowledged() { // the request ended early; send the rest in a new one
 			return retrySameNode, nil
 		}
 		if err != nil {
@@ -212,6 +213,8 @@ func toSubmitted(l api.BatchLine) (Submitted, error) {
 // window holds the unanswered lines of a batch. A goroutine adds lines, the transport reads lines,
 // possibly over several requests, and the caller's goroutine removes answered lines.
 type window struct {
+	followUps *followUps
+
 	mu      sync.Mutex // guards all below
 	changed *sync.Cond // signalled on any change
 
@@ -233,6 +236,7 @@ type windowLine struct {
 	err   error // why the client itself refuses the job; text is then placeholderLine
 
 	hasHeaders bool
+	isFollowUp bool
 }
 
 // placeholderLine is sent in place of a job that the client refuses, or whose group has a refused job. A node
@@ -267,6 +271,7 @@ func (w *window) fill(batch iter.Seq[Submission], keyPrefix string, ack jobs.Ack
 			s.Task = &task
 			line = taskLine(s, ack, &refused)
 		}
+		line.isFollowUp = w.followUps.take(1)
 		if !w.put(line) {
 			return
 		}
@@ -394,13 +399,22 @@ func (w *window) close() {
 }
 
 // open returns the body of the next request: all unanswered lines, then new lines as they arrive.
-// The previous body ends.
+// The previous body ends. In a handler, open waits for a line, which decides whether the request is a follow-up.
 func (w *window) open() *windowReader {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.reader = &windowReader{w: w}
+	for w.followUps != nil && w.isAwaitingLine() {
+		w.changed.Wait()
+	}
+
+	w.reader = &windowReader{w: w, isFollowUp: len(w.lines) > 0 && w.lines[0].isFollowUp}
 	w.changed.Broadcast()
 	return w.reader
+}
+
+// isAwaitingLine reports whether the window is empty, and a line may still come. w.mu is held.
+func (w *window) isAwaitingLine() bool {
+	return len(w.lines) == 0 && !w.ended && !w.closed
 }
 
 // windowReader reads the lines for one request.
@@ -410,8 +424,9 @@ type windowReader struct {
 	rest   []byte // unread part of the last line
 	closed bool
 
-	hasLine   bool // a line was read
-	endsEarly bool // end the body after at least one line, even if more lines are pending
+	isFollowUp bool // the body ends before the first line that is not a follow-up
+	hasLine    bool // a line was read
+	endsEarly  bool // end the body after at least one line, even if more lines are pending
 }
 
 // endEarly ends the body after the current line. If no line has been read yet, the body ends after the first.
@@ -444,6 +459,9 @@ func (r *windowReader) Read(p []byte) (int, error) {
 		}
 		switch {
 		case r.endsEarly && r.hasLine:
+			return n, io.EOF
+		case r.sent < len(r.w.lines) && r.w.lines[r.sent].isFollowUp != r.isFollowUp:
+			r.endsEarly = true
 			return n, io.EOF
 		case r.sent < len(r.w.lines):
 			r.hasLine = true

@@ -57,7 +57,7 @@ func (c *Client) RunSchedule(ctx context.Context, owner, name string) (jobs.View
 	if err != nil {
 		return jobs.View{}, err
 	}
-	r := request{method: http.MethodPost, path: schedulePath(name) + "/run", query: ownerQuery(owner)}
+	r := request{method: http.MethodPost, path: schedulePath(name) + "/run", query: ownerQuery(owner), isFollowUp: followUpsOf(ctx).take(1)}
 	r.setHeader(api.HeaderIdempotencyKey, key)
 	job, err := fetchNewRouteJSON[api.Job](ctx, c, r)
 	if err != nil {

@@ -29,7 +29,7 @@ func (c *Client) Enqueue(ctx context.Context, data Data, iterations uint64, o En
 		}
 		key = k
 	}
-	r := request{header: http.Header{api.HeaderIdempotencyKey: {key}}, query: ackQuery(o.Ack)}
+	r := request{header: http.Header{api.HeaderIdempotencyKey: {key}}, query: ackQuery(o.Ack), isFollowUp: followUpsOf(ctx).take(1)}
 	if o.Keep != 0 {
 		r.query.Set("checkpoints", strconv.Itoa(o.Keep))
 	}

@@ -70,11 +70,11 @@ func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string
 	for i := range batch {
 		batch[i].Headers = c.mergeHeaders(ctx, fromContext, batch[i].Headers)
 	}
-	return c.sendOwnBatch(ctx, batch, worker, ttl)
+	return c.sendOwnBatch(ctx, batch, worker, ttl, followUpsOf(ctx).take(len(batch)))
 }
 
 // sendOwnBatch submits the tasks as they are. If the node has no headers, it resends the refused tasks without them.
-func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, ttl time.Duration) ([]Owned, error) {
+func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, ttl time.Duration, isFollowUp bool) ([]Owned, error) {
 	ack := jobs.AckDefault
 	if slices.ContainsFunc(batch, func(t Task) bool { return t.Ack == jobs.AckBoth }) {
 		ack = jobs.AckBoth
@@ -86,7 +86,7 @@ func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, 
 			return nil, err
 		}
 	}
-	r := request{method: http.MethodPost, path: "/v1/jobs/batch", query: ackQuery(ack)}
+	r := request{method: http.MethodPost, path: "/v1/jobs/batch", query: ackQuery(ack), isFollowUp: isFollowUp}
 	if ttl > 0 {
 		r.query.Set("lease", ttl.String())
 		r.query.Set("worker", worker)
@@ -123,7 +123,7 @@ func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, 
 			indexes = append(indexes, i)
 		}
 	}
-	resent, err := c.sendOwnBatch(ctx, refused, worker, ttl)
+	resent, err := c.sendOwnBatch(ctx, refused, worker, ttl, isFollowUp)
 	for i, owned := range resent {
 		out[indexes[i]] = owned
 	}

@@ -29,6 +29,7 @@ type request struct {
 	isLongPoll   bool // the response may take as long as a long poll
 	isBlob       bool // the response is a blob of any size
 	isScan       bool // the request is costly, so each node is tried only once
+	isFollowUp   bool // the request submits only follow-ups, or uploads a file for one
 	decode       func(io.Reader) error
 	onSuccess    func(*http.Response) error // checks a 2xx before decode; may be nil
 	mayLackRoute bool                       // the route is not yet known to exist; see needsContinue
@@ -47,6 +48,9 @@ func (r *request) build(ctx context.Context, node *url.URL, credential string, b
 	maps.Copy(req.Header, r.header)
 	if credential != "" {
 		req.Header.Set("Authorization", "Bearer "+credential)
+	}
+	if r.isFollowUp {
+		req.Header.Set(api.HeaderFollowUp, "true")
 	}
 	if workloop.HasSpotNotice(ctx) {
 		req.Header.Set(workloop.HeaderSpotNotice, "true")

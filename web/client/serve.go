@@ -34,6 +34,8 @@ const (
 // Handler executes a job and returns its output, which may be nil. An error fails the attempt; see
 // also [Snooze], [RetryAfter] and [Permanent]. A job may be executed more than once.
 // [JSONHandler] makes a Handler from a function with typed arguments.
+//
+// The first ten jobs that a handler submits with ctx are follow-ups, which a node accepts a little beyond its limits.
 type Handler func(ctx context.Context, input io.Reader, job Leased) (output io.Reader, err error)
 
 // ServeOptions configures Serve. The zero value is valid.

@@ -33,7 +33,10 @@ func (c *Client) Upload(ctx context.Context, d Data) (jobs.Content, error) {
 	if code := jobs.CodeOf(err); code != jobs.CodeNotFound && code != jobs.CodeNoRoute {
 		return content, err
 	}
-	_, err = c.do(ctx, request{method: http.MethodPut, path: path, header: http.Header{"Content-Type": {"application/octet-stream"}}, data: d})
+
+	r := request{method: http.MethodPut, path: path, data: d, isFollowUp: followUpsOf(ctx).hasNext()}
+	r.setHeader("Content-Type", "application/octet-stream")
+	_, err = c.do(ctx, r)
 	return content, err
 }
 
@@ -85,10 +88,12 @@ func (c *Client) submitTask(ctx context.Context, t Task, query url.Values) (job 
 			return job, nil, err
 		}
 	}
-	job, head, err = c.sendTask(ctx, &t, query)
+
+	isFollowUp := followUpsOf(ctx).take(1)
+	job, head, err = c.sendTask(ctx, &t, query, isFollowUp)
 	if hasHeaders && refusesHeaders(err) {
 		t.Headers = nil
-		job, head, err = c.sendTask(ctx, &t, query)
+		job, head, err = c.sendTask(ctx, &t, query, isFollowUp)
 	}
 	if hasHeaders && err == nil {
 		c.checkHeadersStored(ctx, head)
@@ -97,12 +102,12 @@ func (c *Client) submitTask(ctx context.Context, t Task, query url.Values) (job 
 }
 
 // sendTask submits t as it is, by the route that suits its input.
-func (c *Client) sendTask(ctx context.Context, t *Task, query url.Values) (api.Job, http.Header, error) {
+func (c *Client) sendTask(ctx context.Context, t *Task, query url.Values, isFollowUp bool) (api.Job, http.Header, error) {
 	options, err := t.encode()
 	if err != nil {
 		return api.Job{}, nil, err
 	}
-	r := request{method: http.MethodPost, query: ackQuery(t.Ack)}
+	r := request{method: http.MethodPost, query: ackQuery(t.Ack), isFollowUp: isFollowUp}
 	maps.Copy(r.query, query)
 	r.setHeader(api.HeaderIdempotencyKey, t.Key)
 	if t.Input == nil {

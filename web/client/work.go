@@ -372,10 +372,14 @@ func runToSpool(ctx context.Context, input *spool, job Leased, do func(context.C
 		return nil, err
 	}
 	defer in.Close()
+
+	ctx, endFollowUps := withFollowUps(ctx)
+	defer endFollowUps()
 	out, err := do(ctx, in, job)
 	if err != nil {
 		return nil, err
 	}
+
 	kept := &spool{}
 	if out == nil {
 		return kept, nil

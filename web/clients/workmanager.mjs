@@ -19,7 +19,7 @@ import http from "node:http";
 import https from "node:https";
 import net from "node:net";
 import process from "node:process";
-import { AsyncResource } from "node:async_hooks";
+import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { Blob, Buffer } from "node:buffer";
 import { X509Certificate, randomUUID } from "node:crypto";
 import { once } from "node:events";
@@ -1682,6 +1682,37 @@ function queryString(query = {}) {
   return parameters.length > 0 ? `?${new URLSearchParams(parameters)}` : "";
 }
 
+// ---- web/clients/source/javascript/follow_ups.mjs
+// Marks an attempt's first submits as follow-ups, which a node accepts a little beyond its limits.
+
+const MAX_FOLLOW_UPS = 10; // a handler that submits more is a producer, and must leave the margin to the others
+
+const FOLLOW_UP = { "Workmanager-Follow-Up": "true" };
+
+/** @type {AsyncLocalStorage<{left: number}>} How many more follow-ups the current attempt may submit. */
+const followUps = new AsyncLocalStorage();
+
+/**
+ * Calls a handler, which may submit follow-ups until it has finished.
+ * @param {() => unknown} handler
+ */
+async function withFollowUps(handler) {
+  const allowance = { left: MAX_FOLLOW_UPS };
+  try {
+    return await followUps.run(allowance, handler);
+  } finally {
+    allowance.left = 0; // a timer or a connection may keep the handler's context
+  }
+}
+
+/** Counts a job that the caller submits, and reports whether it is a follow-up. */
+function takeFollowUp() {
+  const allowance = followUps.getStore();
+  if (!allowance?.left) return false;
+  allowance.left--;
+  return true;
+}
+
 // ---- web/clients/source/javascript/batching.mjs
 // Gathers concurrent submits into batch requests.
 
@@ -1706,6 +1737,7 @@ const SUBMIT_BATCH_HEADERS = { ...NDJSON, Prefer: "return=minimal" };
  * @property {Record<string, string> | undefined} headers
  * @property {{body: Buffer, type: string}} input
  * @property {number} start
+ * @property {boolean} isFollowUp
  */
 
 /** @typedef {{submission: Submission, line: string, resolve: (job: Job | Promise<Job>) => void}} GatheredCall */
@@ -1724,8 +1756,8 @@ function runDetached(action) {
 }
 
 /**
- * Sends submissions of equal ack: at once when idle, and otherwise in batches. A batch is tried once, at one
- * node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
+ * Sends submissions of equal ack and isFollowUp: at once when idle, and otherwise in batches. A batch is tried once,
+ * at one node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
  */
 class Submitter {
   #transport;
@@ -1765,10 +1797,11 @@ class Submitter {
    * @param {RequestOptions} [options]
    * @returns {Promise<Job>}
    */
-  async sendAlone({ kind, key, query, headers: jobHeaders, input, start }, options) {
+  async sendAlone({ kind, key, query, headers: jobHeaders, input, start, isFollowUp }, options) {
     const path = `/v1/kinds/${segment(kind)}/jobs`;
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": input.type };
+    if (isFollowUp) Object.assign(headers, FOLLOW_UP);
     if (key) headers["Idempotency-Key"] = key;
     if (jobHeaders) headers["Workmanager-Headers"] = String(new URLSearchParams(Object.entries(jobHeaders)));
     /** @type {RequestOptions["onSuccess"]} */
@@ -1885,12 +1918,13 @@ async function newSubmission(kind, data, options, headerSource) {
   segment(kind); // fails now, whether or not the call is gathered
   const key = submitKey(options) ?? (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
   const headers = headerSource.collect(options.headers);
+  const isFollowUp = takeFollowUp();
   const input = await encode(data);
-  return { kind, key, query, headers, input, start: now() };
+  return { kind, key, query, headers, input, start: now(), isFollowUp };
 }
 
 /**
- * Returns the request for calls of equal ack.
+ * Returns the request for calls of equal ack and isFollowUp.
  * @param {{submission: Submission, line: string}[]} calls
  */
 function submitRequest(calls) {
@@ -1898,7 +1932,7 @@ function submitRequest(calls) {
   /** @type {RequestOptions} */
   const options = {
     body: joinLines(calls),
-    headers: SUBMIT_BATCH_HEADERS,
+    headers: calls[0].submission.isFollowUp ? { ...SUBMIT_BATCH_HEADERS, ...FOLLOW_UP } : SUBMIT_BATCH_HEADERS,
     isSubmit: true,
     parse: (body) => parseReplies(body, calls.length),
   };
@@ -2117,6 +2151,7 @@ function countBatchable(calls) {
   for (const { line, submission } of calls) {
     const { group, parallel } = submission.query;
     if (!line || count === MAX_BATCH_LINES) break;
+    if (submission.isFollowUp !== calls[0].submission.isFollowUp) break;
     if (isParallel.has(group) && !(isParallel.get(group) && parallel)) break;
     if (group) isParallel.set(group, parallel);
     count++;
@@ -2266,7 +2301,7 @@ class Execution {
   async run() {
     let result;
     try {
-      result = await this.#context.runInAsyncScope(this.#start, this);
+      result = await this.#context.runInAsyncScope(withFollowUps, undefined, () => this.#start());
     } catch (error) {
       return { error };
     }
@@ -3277,7 +3312,7 @@ const fakeAccess = new WeakMap();
 export class Client {
   #transport;
   #headers;
-  /** @type {Map<string | undefined, Submitter>} By the option ack. */
+  /** @type {Map<string, Submitter>} By what the jobs of a request share: ack and isFollowUp. */
   #submitters = new Map();
 
   /**
@@ -3310,11 +3345,11 @@ export class Client {
   async submit(kind, ...args) {
     const [data, options = {}] = args;
     const submission = await newSubmission(kind, data, options, this.#headers);
-    const { ack } = submission.query;
-    let submitter = this.#submitters.get(ack);
+    const shared = `${submission.query.ack} ${submission.isFollowUp}`;
+    let submitter = this.#submitters.get(shared);
     if (!submitter) {
       submitter = new Submitter(this.#transport, this.#headers);
-      this.#submitters.set(ack, submitter);
+      this.#submitters.set(shared, submitter);
     }
     return submitter.submit(submission);
   }
@@ -3570,6 +3605,7 @@ export class Client {
   async runSchedule(name, { owner, ...unknown } = {}) {
     rejectUnknown(unknown);
     const headers = { "Idempotency-Key": newKey() };
+    if (takeFollowUp()) Object.assign(headers, FOLLOW_UP);
     return this.#transport.json("POST", `/v1/schedules/${segment(name)}/run`, { query: { owner }, headers });
   }
 

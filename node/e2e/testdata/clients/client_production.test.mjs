@@ -1,8 +1,8 @@
-// Tests of the JavaScript client's headers, onError, input files and outage warnings, against the node in
+// Tests of the JavaScript client's headers, onError, input files, outage warnings and follow-ups, against the node in
 // WORKMANAGER_NODE. WORKMANAGER_BINARY is the command that runs a worker.
 
 import assert from "node:assert/strict";
-import { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -385,5 +385,65 @@ describe("outages", { timeout: 120_000 }, () => {
     modes[0] = "up";
     await stop();
     assert.match(warnings.join("\n"), /^requests are refused for now: .*busy$/);
+  });
+});
+
+describe("follow-ups", { concurrency: true, timeout: 120_000 }, () => {
+  /** Returns the sorted labels of the jobs in the requests that are marked as follow-ups, or in the others. */
+  function labelsOf(requests, isMarked) {
+    const matching = requests.filter(({ headers }) => (headers["workmanager-follow-up"] === "true") === isMarked);
+    return matching.flatMap(({ url, body }) => `${url} ${body}`.match(/job-\w+/g) ?? []).sort();
+  }
+
+  const labels = (name, count) => Array.from({ length: count }, (_, i) => `job-${name}${String(i).padStart(2, "0")}`);
+
+  /** Runs one attempt of a handler. */
+  async function runAttempt(t, kind, handler) {
+    const job = await direct.submit(kind, "", { retries: 0 });
+    const stop = startWorker(t, direct, { [kind]: handler });
+    await direct.output(job);
+    await stop();
+  }
+
+  const ways = {
+    async serial(queue, names) {
+      for (const label of names) await queue.submit("successor", "", { label });
+    },
+    gathered: (queue, names) => Promise.all(names.map((label) => queue.submit("successor", "", { label }))),
+    many: (queue, names) => queue.submitMany(names.map((label) => ({ kind: "successor", label }))),
+  };
+  for (const [way, submit] of Object.entries(ways)) {
+    test(`are an attempt's first ten jobs, also beside a producer's: ${way}`, async (t) => {
+      const { queue, requests } = await startProxy(t);
+      await queue.submit("successor"); // now the client knows that the node takes batches
+      const [own, produced] = [labels("own", 12), labels("produced", 12)];
+      const produce = AsyncResource.bind(() => submit(queue, produced));
+
+      await runAttempt(t, `first-${way}`, () => Promise.all([submit(queue, own), produce()]));
+      assert.deepEqual(labelsOf(requests, true), own.slice(0, 10));
+      assert.deepEqual(labelsOf(requests, false), [...own.slice(10), ...produced]);
+      assert.equal(requests.some(isBatch), way !== "serial");
+    });
+  }
+
+  test("keep their mark when a refused batch is sent again job by job", async (t) => {
+    const { queue, requests } = await startProxy(t, { intercept: (request, response) => isBatch(request) && response.writeHead(503).end() });
+    await queue.submit("successor");
+
+    await runAttempt(t, "first-resent", () => ways.gathered(queue, labels("own", 14)));
+    const alone = requests.filter((request) => !isBatch(request));
+    assert.ok(requests.some(isBatch));
+    assert.deepEqual(labelsOf(alone, true), labels("own", 10));
+  });
+
+  test("end with the attempt, although its context lives on", async (t) => {
+    const { queue, requests } = await startProxy(t);
+    let submitLater;
+    await runAttempt(t, "first-late", () => {
+      submitLater = AsyncResource.bind(() => ways.serial(queue, ["job-late"]));
+    });
+
+    await submitLater();
+    assert.deepEqual(labelsOf(requests, false), ["job-late"]);
   });
 });

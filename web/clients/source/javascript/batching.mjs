@@ -6,6 +6,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { encode, newKey, now, segment } from "./encoding.mjs";
 import { isTooLarge } from "./errors.mjs";
+import { FOLLOW_UP, takeFollowUp } from "./follow_ups.mjs";
 import { checkDuration, submitKey, submitQuery } from "./options.mjs";
 import { queryString, RESPONSE_TIMEOUT } from "./transport.mjs";
 
@@ -34,6 +35,7 @@ const SUBMIT_BATCH_HEADERS = { ...NDJSON, Prefer: "return=minimal" };
  * @property {Record<string, string> | undefined} headers
  * @property {{body: Buffer, type: string}} input
  * @property {number} start
+ * @property {boolean} isFollowUp
  */
 
 /** @typedef {{submission: Submission, line: string, resolve: (job: Job | Promise<Job>) => void}} GatheredCall */
@@ -52,8 +54,8 @@ function runDetached(action) {
 }
 
 /**
- * Sends submissions of equal ack: at once when idle, and otherwise in batches. A batch is tried once, at one
- * node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
+ * Sends submissions of equal ack and isFollowUp: at once when idle, and otherwise in batches. A batch is tried once,
+ * at one node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
  */
 export class Submitter {
   #transport;
@@ -93,10 +95,11 @@ export class Submitter {
    * @param {RequestOptions} [options]
    * @returns {Promise<Job>}
    */
-  async sendAlone({ kind, key, query, headers: jobHeaders, input, start }, options) {
+  async sendAlone({ kind, key, query, headers: jobHeaders, input, start, isFollowUp }, options) {
     const path = `/v1/kinds/${segment(kind)}/jobs`;
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": input.type };
+    if (isFollowUp) Object.assign(headers, FOLLOW_UP);
     if (key) headers["Idempotency-Key"] = key;
     if (jobHeaders) headers["Workmanager-Headers"] = String(new URLSearchParams(Object.entries(jobHeaders)));
     /** @type {RequestOptions["onSuccess"]} */
@@ -213,12 +216,13 @@ export async function newSubmission(kind, data, options, headerSource) {
   segment(kind); // fails now, whether or not the call is gathered
   const key = submitKey(options) ?? (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
   const headers = headerSource.collect(options.headers);
+  const isFollowUp = takeFollowUp();
   const input = await encode(data);
-  return { kind, key, query, headers, input, start: now() };
+  return { kind, key, query, headers, input, start: now(), isFollowUp };
 }
 
 /**
- * Returns the request for calls of equal ack.
+ * Returns the request for calls of equal ack and isFollowUp.
  * @param {{submission: Submission, line: string}[]} calls
  */
 export function submitRequest(calls) {
@@ -226,7 +230,7 @@ export function submitRequest(calls) {
   /** @type {RequestOptions} */
   const options = {
     body: joinLines(calls),
-    headers: SUBMIT_BATCH_HEADERS,
+    headers: calls[0].submission.isFollowUp ? { ...SUBMIT_BATCH_HEADERS, ...FOLLOW_UP } : SUBMIT_BATCH_HEADERS,
     isSubmit: true,
     parse: (body) => parseReplies(body, calls.length),
   };

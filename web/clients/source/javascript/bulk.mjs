@@ -151,6 +151,7 @@ function countBatchable(calls) {
   for (const { line, submission } of calls) {
     const { group, parallel } = submission.query;
     if (!line || count === MAX_BATCH_LINES) break;
+    if (submission.isFollowUp !== calls[0].submission.isFollowUp) break;
     if (isParallel.has(group) && !(isParallel.get(group) && parallel)) break;
     if (group) isParallel.set(group, parallel);
     count++;

@@ -7,6 +7,7 @@ import { bulkCalls, BulkSubmit } from "./bulk.mjs";
 import { isDue, jobPath, newKey, now, segment, sleep } from "./encoding.mjs";
 import { JobFailed, jobLabel, timeoutError, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
+import { FOLLOW_UP, takeFollowUp } from "./follow_ups.mjs";
 import { HandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
 import {
   filterParams,
@@ -57,7 +58,7 @@ export const fakeAccess = new WeakMap();
 export class Client {
   #transport;
   #headers;
-  /** @type {Map<string | undefined, Submitter>} By the option ack. */
+  /** @type {Map<string, Submitter>} By what the jobs of a request share: ack and isFollowUp. */
   #submitters = new Map();
 
   /**
@@ -90,11 +91,11 @@ export class Client {
   async submit(kind, ...args) {
     const [data, options = {}] = args;
     const submission = await newSubmission(kind, data, options, this.#headers);
-    const { ack } = submission.query;
-    let submitter = this.#submitters.get(ack);
+    const shared = `${submission.query.ack} ${submission.isFollowUp}`;
+    let submitter = this.#submitters.get(shared);
     if (!submitter) {
       submitter = new Submitter(this.#transport, this.#headers);
-      this.#submitters.set(ack, submitter);
+      this.#submitters.set(shared, submitter);
     }
     return submitter.submit(submission);
   }
@@ -350,6 +351,7 @@ export class Client {
   async runSchedule(name, { owner, ...unknown } = {}) {
     rejectUnknown(unknown);
     const headers = { "Idempotency-Key": newKey() };
+    if (takeFollowUp()) Object.assign(headers, FOLLOW_UP);
     return this.#transport.json("POST", `/v1/schedules/${segment(name)}/run`, { query: { owner }, headers });
   }
 

@@ -18,6 +18,7 @@ import {
   Snooze,
   stackTrace,
 } from "./errors.mjs";
+import { withFollowUps } from "./follow_ups.mjs";
 import { checkCallback, checkKind, DAY, rejectUnknown } from "./options.mjs";
 
 /** @import { Attempt, Duration, Handler, WorkOptions } from "./models.mjs" */
@@ -153,7 +154,7 @@ export class Execution {
   async run() {
     let result;
     try {
-      result = await this.#context.runInAsyncScope(this.#start, this);
+      result = await this.#context.runInAsyncScope(withFollowUps, undefined, () => this.#start());
     } catch (error) {
       return { error };
     }
