@@ -31,6 +31,9 @@ type Options struct {
 	// MaxBytes limits the total size of the files. 0 means half of the space
 	// available to blobs: the free space plus the stored files.
 	MaxBytes int64
+	// WALBytes returns the size of the database's WAL, which counts as free space for that half. Otherwise the WAL of
+	// a backlog's completions would lower the limit, and take the margin from their outputs. It may be nil.
+	WALBytes func() int64
 	Log      *slog.Logger // nil: discard
 	// StatDisk measures a file system; nil is disk.Stat.
 	StatDisk func(dir string) (disk.Space, error)

@@ -65,13 +65,17 @@ func (f *Files) availableSpace(n int64, c claim) (availableSpace, error) {
 
 func (f *Files) availableOn(space disk.Space, n int64, c claim) availableSpace {
 	free, reserve := space.Free, space.Reserve() // reserve is kept free for the database; f.reserved counts partial uploads
+	var wal int64
+	if f.opt.WALBytes != nil {
+		wal = f.opt.WALBytes()
+	}
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	used := f.bytes + f.reserved
 	r := availableSpace{max: f.opt.MaxBytes, others: used - c.size}
 	if r.max == 0 {
-		r.max = (free + used) / 2
+		r.max = (free + wal + used) / 2
 	}
 	r.left = max(r.max-used, 0)
 	if spare := max(free-reserve, 0); spare <= r.left || c.isFromPeer { // the disk is the constraint, so raising MaxBytes would not help

@@ -429,7 +429,7 @@ func (w *refWriter) reset() {
 // missing because the disk was damaged or an old backup was restored.
 func (s *Blobs) openBlobs(ctx context.Context) (err error) {
 	datadir.ClearBackups(s.dir, s.opt.Log)
-	opt := content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log, StatDisk: s.opt.StatDisk}
+	opt := content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, WALBytes: s.disk.walBytes, Log: s.opt.Log, StatDisk: s.opt.StatDisk}
 	s.files, err = content.Open(filepath.Join(s.dir, datadir.Blobs), opt)
 	if err != nil {
 		return err
