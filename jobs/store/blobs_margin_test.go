@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"workmanager/jobs/content"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/purpose"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -48,6 +50,9 @@ func newMarginStore(t *testing.T, maxBytes int64, empty disk.Space) *marginStore
 	var err error
 	s.Store, err = Open(t.Context(), s.dir, opt)
 	jobstest.Check(t, err)
+	s.Blobs.files = jobstest.Must(content.Open(filepath.Join(s.dir, datadir.Blobs), content.Options{
+		Named: s.Blobs.isReferenced, MaxBytes: maxBytes, StatDisk: opt.StatDisk, // the WAL takes none of this disk
+	}))
 	return s
 }
 
@@ -143,6 +148,96 @@ func TestMargin_outputsFitWhileAProducerKeepsTheLimitFull(t *testing.T) {
 				open = open[:last]
 			}
 		})
+	}
+}
+
+func TestMargin_walDoesNotLowerTheDefaultRoom(t *testing.T) {
+	t.Parallel()
+	f := newGrowthFixture(t, 16<<20)
+	jobstest.Check(t, f.submit(40))
+	before := f.Blobs.Pressure().Files.Limit
+	f.truncateWAL(t.Context())
+	if after := f.Blobs.Pressure().Files.Limit; after != before {
+		t.Errorf("got a room of %d bytes with a WAL, and %d without", before, after)
+	}
+}
+
+func TestMargin_followUpsLeaveHalfOfItToOutputs(t *testing.T) {
+	t.Parallel()
+	for owner, limit := range map[string]int{"": marginRoom, "ann": marginShare} {
+		s := newMarginStore(t, marginRoom, disk.Space{Total: roomyDisk, Free: roomyDisk})
+		first := jobstest.Must(s.submit(owner, limit/16*15))
+
+		followUp := func(size int) error {
+			ctx := purpose.With(t.Context(), purpose.FollowUp)
+			input, err := s.Blobs.Upload(ctx, s.newBlob(size), roomyDisk)
+			if err != nil {
+				return err
+			}
+			defer input.Release()
+			o := s.order(owner, "k", "")
+			o.Input = input
+			_, err = s.TaskTable.Submit(ctx, []jobs.Order{o})
+			return err
+		}
+		if err := followUp(limit/32 + 1); !jobs.IsNoRoom(err) {
+			t.Errorf("owner %q: got %v, want a refusal beyond half of the margin", owner, err)
+		}
+		jobstest.Check(t, followUp(limit/32))
+		jobstest.Check(t, s.complete(first, limit/32))
+	}
+}
+
+func TestMargin_followUpsPassACountByASixteenthPlusOne(t *testing.T) {
+	t.Parallel()
+	submits := map[string]func(context.Context, *quotaStore) error{
+		"program": func(ctx context.Context, s *quotaStore) error {
+			_, err := s.TaskTable.Submit(ctx, []jobs.Order{s.order("ann", "k", "")})
+			return err
+		},
+		"hash": func(ctx context.Context, s *quotaStore) error {
+			out, err := s.JobTable.Enqueue(ctx, []jobs.Job{{ID: s.order("", "", "").ID, Owner: "ann", Iterations: 2}})
+			if err != nil {
+				return err
+			}
+			return out[0].Err
+		},
+	}
+	for flag, limits := range map[string][2]int64{"--max-open-jobs": {32, 1000}, "--max-client-jobs": {1000, 32}} {
+		for kind, submit := range submits {
+			s := newQuotaStore(t)
+			s.opt.Limits.OpenJobs, s.opt.Limits.ClientJobs = limits[0], limits[1]
+
+			accepted := 0
+			for _, step := range []struct {
+				purpose purpose.Purpose
+				want    int
+			}{{purpose.NewJob, 32}, {purpose.FollowUp, 35}, {purpose.NewJob, 35}} {
+				ctx := purpose.With(t.Context(), step.purpose)
+				err := submit(ctx, s)
+				for ; err == nil && accepted < 100; err = submit(ctx, s) {
+					accepted++
+				}
+				if accepted != step.want || !strings.Contains(fmt.Sprint(err), flag) {
+					t.Errorf("%s, %s jobs, purpose %d: got %d accepted and then %v, want %d", flag, kind, step.purpose, accepted, err, step.want)
+				}
+			}
+		}
+	}
+}
+
+// Guarantee: overload.
+func TestMargin_fullDiskRefusesFollowUps(t *testing.T) {
+	t.Parallel()
+	space := disk.Space{Total: roomyDisk}
+	space.Free = space.Reserve() - 1
+	s := newMarginStore(t, 0, space)
+
+	ctx := purpose.With(t.Context(), purpose.FollowUp)
+	_, uploadErr := s.Blobs.Upload(ctx, s.newBlob(100), roomyDisk)
+	_, submitErr := s.TaskTable.Submit(ctx, []jobs.Order{s.order("", "k", "")})
+	if jobs.CodeOf(uploadErr) != jobs.CodeDiskFull || jobs.CodeOf(submitErr) != jobs.CodeDiskFull {
+		t.Errorf("got %v and %v, want a full disk for both", uploadErr, submitErr)
 	}
 }
 

@@ -213,6 +213,7 @@ func TestQuota_backupDoesNotShrinkTheShare(t *testing.T) {
 func TestQuota_crowdedDiskKeepsTheReserveForOtherClients(t *testing.T) {
 	s := newYieldStore(t)
 	s.run("ann", 7, yieldOutput)
+	s.truncateWAL(t.Context()) // it would count as free space
 	s.space = disk.Space{Total: 2 * yieldDisk, Free: 1 << 20}
 	for owner, code := range map[string]jobs.Code{"ann": jobs.CodeLimited, "bob": ""} {
 		o := s.order(owner, "mail", "")

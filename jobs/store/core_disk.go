@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -31,6 +32,9 @@ type Disk struct {
 	// Short means that half of the disk's reserve is used up too. Until then a full node still stores its peer's rows,
 	// without which the two cannot agree to delete anything.
 	Short bool
+	// IsWALHeld means that the store is full while a reader, such as a backup, keeps a large WAL from being emptied.
+	// Deleting jobs then frees nothing.
+	IsWALHeld bool
 }
 
 var errNoRoomForOutputs = jobs.Errorf(jobs.CodeDiskFull,
@@ -42,6 +46,8 @@ type diskWatch struct {
 	limit     int64 // Limits.StoreBytes
 	stat      func(dir string) (disk.Space, error)
 	usedBytes func() int64 // see Usage.Used
+
+	isWALHeld atomic.Bool // a reader prevented the latest truncation
 
 	mu   sync.Mutex // guards the rest
 	at   time.Time
@@ -93,6 +99,15 @@ func (d *diskWatch) read() Disk {
 	case exceedsLimit && k.StoreBytes+k.WALBytes-reusable > d.limit:
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the database has reached its limit: it takes %d bytes, the limit is %d; raise --max-store-bytes, purge jobs, or shorten --retention",
 			k.StoreBytes+k.WALBytes, d.limit).Retry(fullRetryAfter)
+	}
+
+	k.IsWALHeld = k.Full != nil && k.WALBytes > usualWALBytes && d.isWALHeld.Load()
+	if k.IsWALHeld {
+		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full, or the database has reached its limit: a backup or another reader holds %d MiB of the WAL; wait until it ends, or stop it",
+			k.WALBytes>>20).Retry(fullRetryAfter)
+		if k.NoOutputs != nil {
+			k.NoOutputs = k.Full
+		}
 	}
 	return k
 }

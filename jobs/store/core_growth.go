@@ -156,10 +156,10 @@ func (g *fileGrower) extend(from, to int64) error {
 
 		n := min(to-from, growthStep)
 		err := g.allocate(g.file, from, n)
-		if errors.Is(err, errors.ErrUnsupported) {
+		if err != nil && !isNoSpace(err) { // file systems and sandboxes refuse it with various errors
 			_, err = g.file.Write(make([]byte, n))
 		}
-		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		if isNoSpace(err) {
 			return errDiskFull
 		}
 		if err != nil {
@@ -167,4 +167,8 @@ func (g *fileGrower) extend(from, to int64) error {
 		}
 	}
 	return nil
+}
+
+func isNoSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }

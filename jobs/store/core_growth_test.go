@@ -1,13 +1,17 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
@@ -24,11 +28,12 @@ type growthFixture struct {
 }
 
 func newGrowthFixture(t *testing.T, diskBytes int64) *growthFixture {
-	stat := func(dir string) (disk.Space, error) {
+	dir := dbtest.Dir(t)
+	stat := func(string) (disk.Space, error) {
 		used := datadir.FileSize(dir, datadir.Database) + datadir.FileSize(dir, datadir.Database+"-wal")
 		return disk.Space{Free: diskBytes - used, Total: diskBytes}, nil
 	}
-	s := jobstest.Must(Open(t.Context(), dbtest.Dir(t), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", StatDisk: stat}))
+	s := jobstest.Must(Open(t.Context(), dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", StatDisk: stat}))
 	t.Cleanup(func() { _ = s.Close() }) // some tests damage it
 	return &growthFixture{Store: s, t: t}
 }
@@ -113,6 +118,9 @@ func TestGrowth_onlyALackOfSpaceIsNotFatal(t *testing.T) {
 		before := f.fileBytes()
 		f.w.grower.allocate = func(file *os.File, _, n int64) error {
 			jobstest.Must(file.Write(make([]byte, n/3)))
+			if want == jobs.CodeUnavailable {
+				jobstest.Check(t, file.Close()) // so that the append fails too
+			}
 			return cause
 		}
 		if err := f.submit(1); jobs.CodeOf(err) != want {
@@ -129,7 +137,7 @@ func TestGrowth_onlyALackOfSpaceIsNotFatal(t *testing.T) {
 	}
 }
 
-func cannotAllocate(*os.File, int64, int64) error { return syscall.EOPNOTSUPP }
+func cannotAllocate(*os.File, int64, int64) error { return syscall.EPERM }
 
 func TestGrowth_appendsIfTheFileSystemCannotAllocate(t *testing.T) {
 	f := newGrowthFixture(t, roomyBytes)
@@ -197,4 +205,31 @@ func TestCommitBatch_aWriteThatDoesNotFitFailsAlone(t *testing.T) {
 	if want := []error{nil, errDiskFull, nil}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+}
+
+// Guarantee: full-disks.
+func TestRun_namesAReaderThatHoldsAFullDiskAndRecoversAfterIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newGrowthFixture(t, 16<<20)
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { jobstest.Check(t, f.Run(ctx)) })
+		defer running.Wait()
+		defer stop()
+
+		reader := jobstest.Must(f.read.QueryContext(t.Context(), "SELECT name FROM sqlite_schema"))
+		defer reader.Close()
+		reader.Next()
+		for i := 0; i < 400 && f.Disk().Full == nil; i++ {
+			_ = f.submit(1) // the last ones may not fit
+			time.Sleep(diskReadInterval)
+		}
+		if d := f.Disk(); !d.IsWALHeld || !strings.Contains(d.Full.Error(), "backup") {
+			t.Fatalf("got %+v, want a refusal that names the backup", d)
+		}
+
+		jobstest.Check(t, reader.Close())
+		time.Sleep(2 * truncateInterval)
+		jobstest.Check(t, f.submit(1))
+	})
 }

@@ -136,6 +136,7 @@ func (w *walWriter) truncate(ctx context.Context) (isHeld bool) {
 		return false
 	}
 	busy, err := w.blockingCheckpoint(ctx, "TRUNCATE")
+	w.disk.isWALHeld.Store(busy != 0)
 	switch {
 	case err != nil && isFatal(err):
 		w.fail(translateError("truncate the WAL", err))

@@ -162,6 +162,9 @@ func (s *Store) Run(ctx context.Context) error {
 		case o := <-s.peerOps:
 			runtime.Gosched()
 			batch = s.fill(append(batch[:0], o))
+		case <-s.truncationRetry():
+			s.truncateWAL(ctx)
+			continue
 		case <-s.failed:
 			s.rejectWaiting()
 			return s.failure
@@ -175,6 +178,20 @@ func (s *Store) Run(ctx context.Context) error {
 		s.commitBatch(batch)
 		clear(batch)
 	}
+}
+
+// truncationRetry returns a timer if a reader holds a WAL that takes the reserve, and otherwise nil. A full node may
+// have no commit that would truncate the WAL after the reader.
+func (s *core) truncationRetry() <-chan time.Time {
+	if !s.disk.isWALHeld.Load() {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.w.wal.crowdsReserve() {
+		return nil
+	}
+	return time.After(truncateInterval)
 }
 
 // fill adds the waiting writes to batch, within the bounds of a transaction. It

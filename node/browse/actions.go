@@ -282,6 +282,10 @@ func (b *Browser) applyPage(ctx context.Context, a *action, ids []jobs.ID) error
 
 // applyOrHalve splits a commit that does not fit on the disk. Even a purge needs room in the WAL.
 func (b *Browser) applyOrHalve(ctx context.Context, a *action, ids []jobs.ID) error {
+	if disk := b.Store.JobTable.Disk(); disk.IsWALHeld && a.Do == api.DoPurge { // it would only take the rest of the reserve
+		return disk.Full
+	}
+
 	err := b.applyCommit(ctx, a, ids)
 	if jobs.CodeOf(err) != jobs.CodeDiskFull || len(ids) < 2 || !a.endsJobs() {
 		return err

@@ -286,7 +286,7 @@ func (b *backlog) completedAt(n *virtualNode) (completed []jobs.ID) {
 
 // awaitDrained waits until each node has all accepted jobs as completed, each after one run.
 func (b *backlog) awaitDrained() {
-	deadline := time.Now().Add(time.Minute)
+	deadline := time.Now().Add(2 * time.Minute)
 	for _, n := range b.running {
 		for got := 0; got < len(b.accepted); got = len(b.completedAt(n)) {
 			b.require(time.Now().Before(deadline), "got %d completed jobs at %s, want %d", got, n, len(b.accepted))

@@ -4,6 +4,8 @@ package pairtest
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"regexp"
 	"slices"
@@ -16,6 +18,7 @@ import (
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/web/api"
 )
 
 // In these workloads, no output is larger than its input.
@@ -306,5 +309,39 @@ func TestLimits_outputsBeyondTheReserveWaitForRoom(t *testing.T) {
 	})
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+// The node checks no lease, so any caller may mark its submits.
+//
+// Guarantee: overload.
+func TestLimits_callerThatMarksEverySubmitGainsOnlyTheMargin(t *testing.T) {
+	t.Parallel()
+	const line = `{"kind":"k","data":"aGk="}`
+	for _, route := range []string{
+		"PUT /enqueue?iterations=2", "POST /v1/jobs?iterations=2", "POST /v1/kinds/k/jobs", "POST /v1/kinds/k/run?wait=0",
+		"POST /v1/jobs/batch", "POST /v1/jobs/batch?jobs=true",
+	} {
+		err := runUnstartedPair(t, 1, func(p *virtualPair) {
+			b := newBacklog(p, workload{}, 1)
+			b.setLimits(func(l *jobs.Limits) { l.OpenJobs = 16 })
+			b.start()
+
+			method, path, _ := strings.Cut(route, " ")
+			for range 20 {
+				req := jobstest.Must(http.NewRequest(method, b.x.client.URLs[0]+path, strings.NewReader(line)))
+				req.Header.Set(api.HeaderFollowUp, "true")
+				req.Header.Set("Content-Type", "application/x-ndjson")
+				resp := jobstest.Must(b.x.client.HTTP.Do(req))
+				jobstest.Must(io.Copy(io.Discard, resp.Body))
+				b.must(resp.Body.Close())
+			}
+
+			got := jobstest.Must(b.x.client.Status(b.ctx))
+			b.require(got.AllJobs().Queued == 18, "got %d open jobs, want 16 and the margin of 2", got.AllJobs().Queued)
+		})
+		if err != nil {
+			t.Errorf("%s: %v", route, err)
+		}
 	}
 }

@@ -32,6 +32,7 @@ var Rules = map[string]Rule{
 	"rows_damaged":     {Severity: Critical, Topic: PeerTopic, FailsDoctor: true, InStatus: true, OnDashboard: true},
 	"program_conflict": {Severity: Critical, Topic: "programs", FailsDoctor: true, InStatus: true, OnDashboard: true, OfQueue: true},
 	"space":            {Severity: Warning, Topic: "history", InStatus: true, OnDashboard: true},
+	"outputs_refused":  {Severity: Warning, Topic: "history", InStatus: true, OnDashboard: true},
 	"job_limit":        {Severity: Warning, Topic: "limits", InStatus: true, OnDashboard: true, OfQueue: true},
 	"stranded":         {Severity: Warning, Topic: "fleet", InStatus: true, OnDashboard: true, OfQueue: true},
 
@@ -55,11 +56,10 @@ var Rules = map[string]Rule{
 	"authority":       {Severity: Warning, Topic: "authority", InStatus: true, OnDashboard: true, OfQueue: true},
 
 	// The forecast explains why jobs wait. doctor judges the installation, which may be right before any worker starts.
-	"no_hash_worker":  {Severity: Critical, Topic: "workers", OfQueue: true},
-	"fleet_paused":    {Severity: Warning, Topic: "fleet", OfQueue: true},
-	"unconfined":      {Severity: Warning, Topic: "sandbox", OfQueue: true},
-	"unserved":        {Severity: Warning, OfQueue: true},
-	"queue_old":       {Severity: Warning, OfQueue: true},
-	"set_aside":       {Severity: Warning, OfQueue: true},
-	"outputs_refused": {Severity: Warning},
+	"no_hash_worker": {Severity: Critical, Topic: "workers", OfQueue: true},
+	"fleet_paused":   {Severity: Warning, Topic: "fleet", OfQueue: true},
+	"unconfined":     {Severity: Warning, Topic: "sandbox", OfQueue: true},
+	"unserved":       {Severity: Warning, OfQueue: true},
+	"queue_old":      {Severity: Warning, OfQueue: true},
+	"set_aside":      {Severity: Warning, OfQueue: true},
 }

@@ -45,7 +45,8 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 			Delayed: c.Delayed, Unserved: c.Unserved, WorkerNames: c.WorkerNames, Overdue: estimate.Overdue, Limit: wire.LimitStatusOf(c.Limit),
 		}
 		k.Demand = wire.Demand(k.Leased, k.Due(), pauses.Of(k.Kind) != nil, c.Limit)
-		if !k.Growing && !isUnserved(&k) && !isBlockedByOverdue(&k) {
+		isStalled := isUnserved(&k) || isBlockedByOverdue(&k) || r.store.Leases.RefusedOutputs() > 0
+		if !k.Growing && !isStalled {
 			k.LeftSecs = estimate.SecondsLeft(k.Due(), k.Leased, k.Workers)
 		}
 		if c.Limit != nil {

@@ -45,6 +45,9 @@ func areBothDisksFull(s *api.Status) bool {
 
 // checkSpace returns a warning with the main reason why storage refuses jobs, or is about to. It returns nil if there is none.
 func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
+	if r.store.JobTable.Disk().IsWALHeld {
+		return &api.SpaceWarning{Problem: diskNearlyFull + ": a backup or another reader holds the WAL", Advice: "wait until it ends, or stop it"}
+	}
 	if w := r.checkReplicaSpace(st); w != nil { // nothing is deleted until that node has room
 		return w
 	}
@@ -131,6 +134,9 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 		return nil
 	}
 
+	if st.AllKinds.Jobs.Queued > 0 && st.AllKinds.RefusedOutputs == 0 {
+		w.Problem += "; the inputs of queued jobs are freed once workers have run them"
+	}
 	if st.Peer.Session == "down" && in.minRetention > 0 {
 		w.Problem += "; no output is deleted early because " + in.obstacle
 		w.Advice += ", or start " + PeerName(&st.Peer)

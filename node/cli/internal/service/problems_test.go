@@ -63,7 +63,7 @@ func TestProblems_verdictOfEachInterface(t *testing.T) {
 		{"both disks are full", `"writable":false,"write_problem":"the disk is full","space_warning":{"problem":"node a and node b cannot store replicated jobs"}`,
 			"read_only", "CRITICAL fail:database warn:history status dashboard", "CRITICAL fail:database status dashboard"},
 		{"little space", `"space_warning":{"problem":"no room"}`, "space", "WARNING warn:history status dashboard", same},
-		{"refused outputs", `"all_kinds":{"refused_outputs":1}`, "outputs_refused", "WARNING", same},
+		{"refused outputs", `"all_kinds":{"refused_outputs":1}`, "outputs_refused", "WARNING warn:history status dashboard", same},
 		{"below the limits", `"open_jobs":7,"max_open_jobs":8,"clients":{"most_open_jobs":1,"max_open_jobs":2}`, "", "OK", same},
 		{"no limit is known", `"open_jobs":7,"clients":{"most_open_jobs":7}`, "", "OK", same},
 		{"queue at its limit", `"open_jobs":8,"max_open_jobs":8`, "job_limit", "OK", "WARNING warn:limits status dashboard"},
