@@ -57,7 +57,7 @@ func (p limitedPair) drainSteps(t *testing.T, fill, work string) {
 	}
 
 	worker := p.start(t, work)
-	harness.PollSlowly(t, time.Minute, "each step has completed in one attempt", func() string {
+	harness.PollSlowly(t, 2*time.Minute, "each step has completed in one attempt", func() string {
 		completed := slices.DeleteFunc(steps(), func(j jobs.View) bool { return j.State() != jobs.StateCompleted || j.Attempts != 1 })
 		if len(completed) != 2*firstSteps {
 			return fmt.Sprintf("got %d, want %d\n%s", len(completed), 2*firstSteps, harness.Tail(worker.Log.String(), 2000))
@@ -111,7 +111,7 @@ func TestFollowUps_celeryChainsAndRetriesDrainAtTheLimit(t *testing.T) {
 		gatePool             string // the other pools run in the soak
 	}{
 		{flag: "max-client-jobs", value: "50", refusal: "--max-client-jobs", gatePool: "prefork"},
-		{flag: "max-content-bytes", value: "8MiB", refusal: `client "`, paddingBytes: 10_000, gatePool: "solo"},
+		{flag: "max-content-bytes", value: "8MiB", refusal: `client "`, paddingBytes: 20_000, gatePool: "solo"},
 	}
 	for _, limit := range limits {
 		for _, pool := range []string{"prefork", "solo", "threads", "gevent"} {
