@@ -214,6 +214,7 @@ func TestQuota_crowdedDiskKeepsTheReserveForOtherClients(t *testing.T) {
 	s := newYieldStore(t)
 	s.run("ann", 7, yieldOutput)
 	s.truncateWAL(t.Context()) // it would count as free space
+	s.disk.walPeak = 0
 	s.space = disk.Space{Total: 2 * yieldDisk, Free: 1 << 20}
 	for owner, code := range map[string]jobs.Code{"ann": jobs.CodeLimited, "bob": ""} {
 		o := s.order(owner, "mail", "")
