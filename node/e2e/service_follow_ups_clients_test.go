@@ -18,7 +18,7 @@ import (
 	"workmanager/web/client"
 )
 
-func TestFollowUps_goAndJavaScriptHandlersSubmitAtTheLimit(t *testing.T) {
+func TestClients_goAndJavaScriptHandlersSubmitAtTheLimit(t *testing.T) {
 	t.Parallel()
 	const (
 		limit      = 16

@@ -69,7 +69,7 @@ func (p limitedPair) drainSteps(t *testing.T, fill, work string) {
 const limitsScript = "env PYTHONPATH=../../web/clients python3 -B testdata/clients/client_limits.py "
 
 // Guarantee: overload.
-func TestFollowUps_pythonStepsDrainAtTheLimit(t *testing.T) {
+func TestClients_pythonStepsDrainAtTheLimit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "python3")
@@ -83,7 +83,7 @@ func TestFollowUps_pythonStepsDrainAtTheLimit(t *testing.T) {
 }
 
 // Guarantee: overload.
-func TestFollowUps_djangoStepsDrainAtTheLimit(t *testing.T) {
+func TestDjango_stepsDrainAtTheLimit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for route, prefix := range workerPrefixes() {
@@ -102,7 +102,7 @@ func TestFollowUps_djangoStepsDrainAtTheLimit(t *testing.T) {
 }
 
 // Guarantee: overload.
-func TestFollowUps_celeryChainsAndRetriesDrainAtTheLimit(t *testing.T) {
+func TestCelery_chainsAndRetriesDrainAtTheLimit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	limits := []struct {

@@ -37,7 +37,7 @@ type reportRefusal struct {
 	isSoak    bool
 }
 
-func TestWorkers_stopLeasingWhileReportsAreRefused(t *testing.T) {
+func TestWorker_stopsLeasingWhileReportsAreRefused(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const (
