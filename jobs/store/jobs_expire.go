@@ -21,6 +21,8 @@ SELECT coalesce(min(created_at) FILTER (WHERE rank > 0 /* not open */), max(crea
 FROM (SELECT created_at, rank FROM jobs ORDER BY created_at LIMIT 256)`
 	nthCreatedSQL = `SELECT created_at FROM jobs WHERE created_at > ? ORDER BY created_at LIMIT 1 OFFSET ?`
 	dropSQL       = `DELETE FROM jobs WHERE n = ?`
+
+	dropConflictsSQL = `DELETE FROM conflicts WHERE id IN (SELECT id FROM jobs WHERE n IN (SELECT value FROM json_each(?)))`
 	// highWaterMarksSQL records the newest lseq, the newest rseq, and the highest rseq of a deleted row.
 	highWaterMarksSQL = `
 INSERT INTO meta (k, v) VALUES ('lseq_high', ?1), ('rseq_high', ?2), ('rseq_gone', ?3)
@@ -118,6 +120,10 @@ func (w *jobWriter) expire(before time.Time, rows []int64) (int, error) {
 		if err := w.eraseTask(n); err != nil {
 			return 0, err
 		}
+	}
+
+	if err := w.db.exec(dropConflictsSQL, jsonArray(expired)); err != nil {
+		return 0, err
 	}
 	for _, n := range expired {
 		if err := w.db.exec(dropSQL, n); err != nil {

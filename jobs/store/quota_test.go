@@ -211,3 +211,19 @@ func TestKinds_openJobsAreCountedWithoutWritingTheTable(t *testing.T) {
 	s.reopen()
 	wantOpen("after a recount and a restart", 2)
 }
+
+func TestExpire_deletesTheConflictsOfAJob(t *testing.T) {
+	s := newQuotaStore(t)
+	expired, kept := s.order("", "k", ""), s.order("", "k", "")
+	for _, o := range []jobs.Order{expired, kept} {
+		s.want("", o)
+		jobstest.Check(t, s.w.db.exec("INSERT INTO conflicts VALUES (?, zeroblob(64), 1, 1, '{}')", o.ID[:]))
+	}
+	s.expire(expired)
+
+	var left []byte
+	jobstest.Check(t, s.w.db.scan(&left, "SELECT group_concat(hex(id)) FROM conflicts"))
+	if want := fmt.Sprintf("%X", kept.ID[:]); string(left) != want {
+		t.Errorf("got conflicts of the jobs %s, want %s", left, want)
+	}
+}

@@ -452,7 +452,7 @@ CREATE TABLE parked (
 ) WITHOUT ROWID, STRICT;
 
 -- One row per job that lost a merge, because the nodes accepted different jobs under one idempotency key.
--- It is kept for inspection; no query reads it. Local.
+-- It is kept for inspection as long as its job; no query reads it. Local.
 CREATE TABLE conflicts (
   id         BLOB    NOT NULL CHECK (length(id) = 16),
   v1         BLOB    NOT NULL CHECK (length(v1) = 64),
