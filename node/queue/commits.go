@@ -136,7 +136,7 @@ func (r *pageRead) recordCommit(j *jobs.Job, leftOnDisk bool) {
 		c := *j
 		row = &c
 	}
-	if len(r.changed) >= maxChanged {
+	if _, isKnown := r.changed[j.ID]; !isKnown && len(r.changed) >= maxChanged {
 		r.overflowed = true
 		return
 	}

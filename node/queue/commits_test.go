@@ -229,6 +229,24 @@ func TestCommits_updateTheLeaseTable(t *testing.T) {
 	}
 }
 
+func TestPageRead_keepsUpdatingKnownJobsWhenItIsFull(t *testing.T) {
+	r := &pageRead{changed: map[jobs.ID]*jobs.Job{}}
+	for i := range maxChanged {
+		r.recordCommit(&jobs.Job{ID: jobs.ID{1, byte(i >> 8), byte(i)}}, i < 2)
+	}
+	retried, ended := jobs.Job{ID: jobs.ID{1, 0, 0}, Retries: 1}, jobs.Job{ID: jobs.ID{1, 0, 1}}
+	r.recordCommit(&jobs.Job{ID: jobs.ID{2}}, true)
+	r.recordCommit(&retried, true)
+	r.recordCommit(&ended, false)
+
+	if got, ok := r.newest(jobs.Job{ID: retried.ID}); !ok || got != retried {
+		t.Errorf("got %+v and %v, want the retried job", got, ok)
+	}
+	if _, ok := r.newest(ended); ok || len(r.changed) != maxChanged {
+		t.Errorf("got %v for the ended job, and %d known jobs; want false and %d", ok, len(r.changed), maxChanged)
+	}
+}
+
 // A worker continues with a job that waits on disk.
 func TestAdopt_loadsTheJobFromDisk(t *testing.T) {
 	c := newQueueWithPeer(t)
