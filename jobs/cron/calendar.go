@@ -192,20 +192,29 @@ func parseItem(i int, item string) (uint64, error) {
 // rejects such items, but stored schedules may have them. N wraps around once, so the minutes "60/15" are "0/15".
 // An N that is still too high matches nothing.
 func parseOverflow(i int, item string) (bits uint64, ok bool) {
+	wrapped, ok := wrapOverflow(i, item)
+	if wrapped == "" {
+		return 0, ok
+	}
+	bits, err := parseItem(i, wrapped)
+	return bits, err == nil
+}
+
+// wrapOverflow returns what an item that parseOverflow accepts stands for, or "" if it matches nothing.
+func wrapOverflow(i int, item string) (wrapped string, ok bool) {
 	low, high := fieldBounds[i].low, fieldBounds[i].high
 	firstText, stepText, _ := strings.Cut(item, "/")
 	first, firstErr := strconv.Atoi(firstText)
 	step, stepErr := strconv.Atoi(stepText)
 	if firstErr != nil || stepErr != nil || first <= high || step == 0 {
-		return 0, false
+		return "", false
 	}
 
 	first -= high - low + 1
 	if first > high {
-		return 0, first > high+1 || step == 1
+		return "", first > high+1 || step == 1
 	}
-	bits, err := parseItem(i, fmt.Sprintf("%d/%d", first, step))
-	return bits, err == nil
+	return fmt.Sprintf("%d/%d", first, step), true
 }
 
 // checkItem rejects what the library would accept with an unexpected meaning, such as "*-5", "" and "50-5". It also

@@ -22,10 +22,42 @@ func Warnings(expr, zone string) []string {
 	if meant, ok := fixedZones[zone]; ok {
 		warnings = append(warnings, fmt.Sprintf("zone %s has no summer time; for %s time use %s", zone, meant.region, meant.zone))
 	}
+	if equivalent, ok := withoutOverflows(expr); ok {
+		warnings = append(warnings, fmt.Sprintf("a step starts above its field's maximum, so the expression means %q", equivalent))
+	}
 	if field, ok := ambiguousWeekdays(expr); ok {
 		warnings = append(warnings, weekdayWarning(field))
 	}
 	return warnings
+}
+
+// withoutOverflows returns an equivalent expression, if expr has items that parseOverflow accepts.
+func withoutOverflows(expr string) (equivalent string, hasOverflow bool) {
+	fields, err := splitFields(expr)
+	if err != nil {
+		return "", false
+	}
+
+	for i, field := range fields {
+		var items []string
+		for item := range strings.SplitSeq(field, ",") {
+			if wrapped, ok := wrapOverflow(i, item); ok {
+				item, hasOverflow = wrapped, true
+			}
+			if item != "" {
+				items = append(items, item)
+			}
+		}
+
+		fields[i] = strings.Join(items, ",")
+		switch {
+		case fields[i] == "": // the other day field decides alone
+			fields[i] = "*"
+		case fields[i][0] == '*' && field[0] != '*': // a leading star would change how the day fields combine
+			fields[i] = "?" + fields[i][1:]
+		}
+	}
+	return strings.Join(fields, " "), hasOverflow
 }
 
 // weekdayNumber matches a number in a field, including the slash if the number is a step.
