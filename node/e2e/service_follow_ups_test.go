@@ -51,6 +51,12 @@ func (p limitedPair) drainSteps(t *testing.T, fill, work string) {
 	}
 
 	p.start(t, fill).MustSucceed()
+	harness.Poll(t, convergeTimeout, "both nodes have the first steps", func() string {
+		if a, b := p.status(p.a).OpenJobs, p.status(p.b).OpenJobs; a != b {
+			return fmt.Sprintf("got %d and %d", a, b)
+		}
+		return ""
+	})
 	firstSteps := len(steps())
 	if firstSteps < 10 {
 		t.Fatalf("got %d first steps, want about 50", firstSteps)
