@@ -152,7 +152,7 @@ const (
 const (
 	RuleWaitBeforeCommit = "M13" // a write registers its wait for the peer's confirmation before it commits
 	RuleFollow           = "M16" // a node keeps reading the peer's feed even if gossip announces no new rows
-	RuleTakeOverSlowly   = "M17" // a dead peer's jobs are taken over one by one as they are leased, not in bulk
+	RuleTakeOverSlowly   = "M17" // a dead peer's jobs are taken over in bounded batches as the workers need them, not all at once
 	RuleFileThenRow      = "C1"  // a blob is durable before the row that references it
 	RuleLostRowComesBack = "C4c" // a peer that sent a row and later lost it is sent the row again
 	RuleOwnChange        = "C7b" // a version applied by that recheck counts as a local change

@@ -37,9 +37,9 @@
 // whose process has stood still for more than 2 s is behind. Lag makes no node behind: it delays the timers that a change
 // at the peer could cancel; see Engine.Lag.
 //
-// A hash job is leased only by its home node. A dead node's rows are taken over individually when leased; an idle node
-// requests queued jobs from a live peer. The peer is dead if it repeatedly refuses connections, or if it is silent and
-// gossip agrees.
+// A hash job is leased only by its home node. A node fetches waiting jobs from a peer that serves, and takes over the
+// oldest ones, in batches, from a peer that is dead or behind. The peer is dead if it repeatedly refuses connections, or
+// if it is silent and gossip agrees.
 //
 // Ended rows are dropped below a common retention limit, the floor. The floor rises in rounds: both
 // nodes promise to create no more rows below the new floor, while each has read all of the other's

@@ -26,7 +26,7 @@ func (q *Queue) LeasedHere(ctx context.Context, onlyIDs []jobs.ID, after jobs.ID
 	q.mu.Lock()
 	ids := q.table.LeasedIDs()
 	// No lease expires while this node is behind. Omit the overdue ones, so that the peer takes over the jobs of dead
-	// workers; see takeOverFromStalePeer.
+	// workers; see takeover.fromBehind.
 	if isBehind {
 		ids = slices.DeleteFunc(ids, func(id jobs.ID) bool { return q.table.IsOverdue(now, id) })
 	}
