@@ -34,8 +34,8 @@
 // "via". So rows do not bounce between the nodes, while a peer that has lost its disk has a new boot and gets everything.
 //
 // A node is current, behind or alone; see State. One that is behind leaves all decisions to its peer. A node
-// whose process has stood still for more than 2 s is behind. Lag makes no node behind: it delays the timers that a change
-// at the peer could cancel; see Engine.Lag.
+// whose process has stood still for more than maxPause is behind. Lag makes no node behind: it delays the timers that a
+// change at the peer could cancel; see Engine.Lag.
 //
 // A hash job is leased only by its home node. A node fetches waiting jobs from a peer that serves, and takes over the
 // oldest ones, in batches, from a peer that is dead or behind. The peer is dead if it repeatedly refuses connections, or

@@ -2,8 +2,14 @@ package sync
 
 import "time"
 
-// maxPause is how long this process may stand still, as under SIGSTOP or heavy swapping, and keep its state.
-const maxPause = 2 * time.Second
+const (
+	// maxPause is how long this process may stand still, as under SIGSTOP or heavy swapping, and keep its state. After
+	// syncSilenceLimit the peer leases jobs without asking, and the silence may begin a heartbeat before the pause.
+	maxPause = syncSilenceLimit - heartbeatInterval
+	// maxPauseWhileCutOff replaces maxPause at a node that is cut off. Such a node stops serving for cutOffSilenceLimit
+	// to look for its peer again, which would cost more than a shorter pause itself.
+	maxPauseWhileCutOff = cutOffSilenceLimit
+)
 
 // postpone returns the start of a wait, moved forward by the pause in a gap between two ticks. The result is at most
 // now, because the wait may have begun after the pause.
@@ -33,9 +39,15 @@ func (co *core) notePause() {
 	if gap > suspendThreshold && co.state.committing { // a pause does not count as a stalled commit
 		co.feedReader.startedAt = postpone(co.feedReader.startedAt, gap, co.now())
 	}
-	if gap <= maxPause || !co.pair.Paired() {
+
+	limit := maxPause
+	if co.state.isCutOff {
+		limit = maxPauseWhileCutOff
+	}
+	if gap <= limit || !co.pair.Paired() {
 		return
 	}
+
 	co.mon.log.Info("this process was paused; catching up with the peer", "for", gap.Round(time.Millisecond))
 	now := co.now()
 	if !co.feedReader.isBehind() {

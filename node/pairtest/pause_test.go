@@ -70,6 +70,26 @@ func (n *virtualNode) requirePostponed(j *programJob, pause time.Duration) {
 }
 
 var pauseScenarios = []scenario{
+	{name: "after a short pause, the arbiter does not lease a job that its peer has leased meanwhile", run: func(p *virtualPair) {
+		const claimsEndAfter = 600 * time.Millisecond // of silence
+
+		arbiter, other := p.arbiter()
+		j := arbiter.submitNew()
+		p.settle()
+
+		other.blockResponses(feedRoute) // the arbiter's worker asks before the lease's row arrives
+		arbiter.freeze(claimsEndAfter + expiryStep)
+		p.sleep(claimsEndAfter)
+		ticket := other.lease(j, "first")
+		p.require(ticket != "", "%s gave no lease while its peer was frozen", other)
+
+		arbiter.awaitAwake()
+		p.require(arbiter.lease(j, "second") == "", "both nodes leased %s, want only %s", j, other)
+
+		p.settle()
+		p.must(other.complete(j, ticket))
+	}, mutants: []string{jobs.RulePausedIsBehind}},
+
 	{name: "a node that keeps pausing notices a dead peer", run: func(p *virtualPair) {
 		j := p.x.submitNew()
 		p.y.crash()
