@@ -81,13 +81,30 @@ func TestPause_isNoticedBeforeTheTick(t *testing.T) {
 				time.Sleep(stepInterval)
 				b.Step()
 			}
-			time.Sleep(maxPause)
+			time.Sleep(maxPauseWhileCutOff)
 			if noticesPause(b) {
-				t.Errorf("%s: a gap of %v counts as a pause", name, maxPause)
+				t.Errorf("%s: a gap of %v counts as a pause", name, maxPauseWhileCutOff)
 			}
-			time.Sleep(maxPause + time.Millisecond)
+			time.Sleep(maxPauseWhileCutOff + time.Millisecond)
 			if !noticesPause(b) {
 				t.Errorf("%s: the pause went unnoticed", name)
+			}
+		})
+	}
+}
+
+func TestPause_isNoticedBeforeThePeerStopsAskingForClaims(t *testing.T) {
+	for pause, want := range map[time.Duration]State{
+		syncSilenceLimit - heartbeatInterval:                    StateCurrent,
+		syncSilenceLimit - heartbeatInterval + time.Millisecond: StateBehind,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			_, b := newCurrentPair(t, time.Now)
+			b.setAwakeAt(time.Now())
+			time.Sleep(pause)
+
+			if got := b.State(); got != want {
+				t.Errorf("after a pause of %v: got %s, want %s", pause, got, want)
 			}
 		})
 	}
