@@ -16,12 +16,19 @@ const inheritedEnv = "WORKMANAGER_INHERITED"
 
 // openDescriptors returns the descriptors of this process above 2.
 func openDescriptors() (fds []int) {
-	entries, err := os.ReadDir("/proc/self/fd")
+	dir, err := os.Open("/proc/self/fd")
 	if err != nil {
-		entries, _ = os.ReadDir("/dev/fd") // if neither directory exists, no descriptors are found
+		dir, err = os.Open("/dev/fd")
 	}
-	for _, e := range entries {
-		if fd, err := strconv.Atoi(e.Name()); err == nil && fd > 2 {
+	if err != nil {
+		return nil
+	}
+	defer dir.Close()
+
+	// On macOS, ReadDir also calls lstat, and stops at a descriptor for which that fails (go.dev/issue/80143).
+	names, _ := dir.Readdirnames(-1) // after an error, the names so far are the best answer
+	for _, name := range names {
+		if fd, err := strconv.Atoi(name); err == nil && fd > 2 {
 			fds = append(fds, fd)
 		}
 	}
