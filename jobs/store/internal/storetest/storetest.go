@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/disk"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
 )
@@ -97,6 +98,10 @@ func AllJobs(tb testing.TB, s *store.Store) map[jobs.ID]jobs.Job {
 // FastDirRoot is where test directories are created: in memory if possible. No test needs a real disk, since
 // disk faults are injected by a SQLite VFS.
 func FastDirRoot() string {
+	const needBytes = 1 << 30 // a container has only 64 MiB there
+	if space, err := disk.Stat("/dev/shm"); err != nil || space.Free < needBytes {
+		return os.TempDir()
+	}
 	if dir, err := os.MkdirTemp("/dev/shm", "store-probe-"); err == nil && os.Remove(dir) == nil {
 		return "/dev/shm"
 	}
