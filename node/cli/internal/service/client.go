@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
+	"net/http"
 	"os"
 	"strconv"
 	"strings"
@@ -47,24 +47,33 @@ func isTableFormat(c *cli.Context) bool {
 	return format == term.FormatTable || format == formatWide
 }
 
-const defaultNodeDialTimeout = time.Second
+const nodeProbeTimeout = time.Second
 
-// clientOrPrivate returns a client and a function that closes it. If --node is not set and nothing
+// clientOrPrivate returns a client and a function that closes it. If --node is not set and no node
 // listens at the default address, the client connects to the private node.
 func clientOrPrivate(c *cli.Context, private PrivateNode) (*client.Client, func()) {
 	cl := term.SelectedClient(c, private)
-	if !c.IsSet("node") && private.Exists() && isDefaultNodeAbsent() {
+	probing, cancel := context.WithTimeout(c.Context, nodeProbeTimeout)
+	defer cancel()
+	if !c.IsSet("node") && private.Exists() && isNodeAbsent(probing, term.DefaultNode) {
 		cl = private.Client(c)
 	}
 	return cl, cl.Close
 }
 
-func isDefaultNodeAbsent() bool {
-	conn, err := net.DialTimeout("tcp", strings.TrimPrefix(term.DefaultNode, "http://"), defaultNodeDialTimeout)
-	if err == nil {
-		_ = conn.Close() // nothing was sent
+// isNodeAbsent reports whether nothing listens at url, or only the AirPlay receiver of macOS, whose port is 5000 too.
+func isNodeAbsent(ctx context.Context, url string) bool {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/healthz", nil)
+	if err != nil {
+		return false
 	}
-	return errors.Is(err, syscall.ECONNREFUSED)
+
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return errors.Is(err, syscall.ECONNREFUSED)
+	}
+	defer resp.Body.Close()
+	return resp.StatusCode == http.StatusForbidden && strings.HasPrefix(resp.Header.Get("Server"), "AirTunes")
 }
 
 // startPrivateWorker computes hash jobs until stop is called, if --node selects the private node.
