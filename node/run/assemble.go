@@ -3,6 +3,7 @@ package run
 import (
 	"context"
 	"fmt"
+	"runtime"
 
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
@@ -40,6 +41,9 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 		logs:    newLogWatcher(),
 		targets: s.source.newTargets(),
 		reused:  make(chan struct{}, maxReused),
+	}
+	if e.targets != nil && runtime.GOOS == "darwin" {
+		e.targets.WarnOfCase = s.resultWarnings.warn
 	}
 	changes.baseline = e.tracker.baseline
 	e.doubts = newDoubtCounter(e.tracker)

@@ -139,3 +139,18 @@ func TestTargets_syncsEachDeviceOnce(t *testing.T) {
 		t.Errorf("synced %q (%v), want /dev and one temporary directory", synced, err)
 	}
 }
+
+func TestAssign_warnsOfNamesThatDifferOnlyInCase(t *testing.T) {
+	targets := NewTargets("res/{}.txt", template.Syntax{}, workDir(t), nil)
+	var warnings []string
+	targets.WarnOfCase = func(text string) { warnings = append(warnings, text) }
+	for _, line := range []string{"SOX2", "SOX3", "Sox2", "Ärger", "ärger"} {
+		if _, err := targets.Assign(input.Record{Fields: []string{line}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if len(warnings) != 2 || !strings.Contains(warnings[0], `"res/SOX2.txt" and "res/Sox2.txt"`) {
+		t.Errorf("got %q, want a warning for each of the two pairs", warnings)
+	}
+}

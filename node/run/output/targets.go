@@ -20,6 +20,8 @@ import (
 type Targets struct {
 	// AcceptsLink, unless nil, reports whether a target may be a link to its input. Stdout never goes to such a target.
 	AcceptsLink func(name string) bool
+	// WarnOfCase, unless nil, is called for a target that differs from an earlier one only in letter case.
+	WarnOfCase func(text string)
 
 	text     string
 	pattern  template.Pattern
@@ -28,6 +30,7 @@ type Targets struct {
 	realDir  string            // dir as an absolute path without symbolic links
 	inputs   map[string]bool   // resolved paths protected from outputs
 	assigned map[string]string // resolved paths of outputs, with the name of their record
+	folded   map[string]string // the same paths in lower case, with their names; only for WarnOfCase
 }
 
 // NewTargets returns the Targets of a pattern in which {} always stands for the input.
@@ -36,7 +39,7 @@ type Targets struct {
 func NewTargets(pattern string, syntax template.Syntax, workDir string, protected []string) *Targets {
 	syntax.Markers = append([]string{template.Default}, syntax.Markers...)
 	t := &Targets{text: pattern, pattern: syntax.ParsePattern(pattern), workDir: workDir,
-		inputs: map[string]bool{}, assigned: map[string]string{}}
+		inputs: map[string]bool{}, assigned: map[string]string{}, folded: map[string]string{}}
 	t.dir, _ = filepath.Split(t.pattern.Prefix())
 	t.realDir = Resolve(workDir, cmp.Or(t.dir, "."))
 	for _, name := range protected {
@@ -89,7 +92,20 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 		return nil, fmt.Errorf("--out %s gives %q for both %q and %q", t.text, name, other, in)
 	}
 	t.assigned[path] = in
+	t.checkCase(name, path)
 	return &Target{Name: name, workDir: t.workDir, root: root, LinkErr: linkErr}, nil
+}
+
+// checkCase only warns, since a disk on macOS may distinguish case after all.
+func (t *Targets) checkCase(name, path string) {
+	if t.WarnOfCase == nil {
+		return
+	}
+	key := strings.ToLower(path)
+	if other, ok := t.folded[key]; ok {
+		t.WarnOfCase(fmt.Sprintf("--out %s gives %q and %q, which are one file on a disk that ignores case; add {#} to the name", t.text, other, name))
+	}
+	t.folded[key] = name
 }
 
 // resolveParent is Resolve without following a link in the last element.
