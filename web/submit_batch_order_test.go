@@ -53,7 +53,8 @@ func (s *service) drainGroups(t *testing.T, kind string) map[string][]string {
 	t.Helper()
 	names := map[string][]string{}
 	for {
-		a := s.mustDo("POST /v1/work/"+kind+"?jobs=100", "")
+		lease := func() answer { return s.do("POST", "/v1/work/"+kind+"?jobs=100", nil) }
+		a := jobstest.Await(t, lease, func(a answer) bool { return a.status < 300 }) // a node is behind after a stall
 		if a.status == http.StatusNoContent {
 			return names
 		}
