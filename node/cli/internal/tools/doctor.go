@@ -3,6 +3,8 @@ package tools
 import (
 	"fmt"
 	"io"
+	"net"
+	"os"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -25,8 +27,8 @@ func DoctorCommand(ui *term.Terminal, deps DoctorDeps) *cli.Command {
 		Name:  "doctor",
 		Usage: "check ports, clocks, disk, certificates, keys, replication and AWS permissions, and suggest fixes",
 		Description: "Run doctor on a node's machine with the node's settings to also check its key files,\n" +
-			"its data directory, its backups and the peer's ports. The command changes nothing\n" +
-			"and exits with 1 if a check fails.",
+			"its data directory, its backups and the peer's ports. Without --node, it checks the\n" +
+			"node at WORKMANAGER_LISTEN. The command changes nothing and exits with 1 if a check fails.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "keys", Usage: "check the node's keys in `DIR`", Category: term.GroupKeys},
 			&cli.StringFlag{Name: "data-dir", Usage: "check the node's data directory `DIR`", Value: node.Default().DataDir},
@@ -69,6 +71,9 @@ func runDoctor(c *cli.Context, ui *term.Terminal, deps DoctorDeps) error {
 			Profile: c.String("worker-profile"), PublicIP: c.Bool("worker-public-ip"),
 		},
 	}
+	if !c.IsSet("node") {
+		useLocalNode(&cfg)
+	}
 	cfg.EnvProblem = deps.CheckEnvironment(c.App.Commands)
 	if term.IsPrivateNodeSelected(c) {
 		cfg.Private = deps.PrivateClient(c)
@@ -79,6 +84,31 @@ func runDoctor(c *cli.Context, ui *term.Terminal, deps DoctorDeps) error {
 		return err
 	}
 	return printDiagnosis(ui.Stdout, term.Format(c), findings)
+}
+
+// serviceSettings is the EnvironmentFile of workmanager.service.
+const serviceSettings = "/etc/workmanager/node.env"
+
+// useLocalNode points cfg at the node that would run with the settings in the environment.
+func useLocalNode(cfg *doctor.Config) {
+	addr := os.Getenv(term.EnvPrefix + "LISTEN")
+	if addr == "" {
+		addr = node.Default().Listen
+		cfg.SettingsFile = serviceSettings
+	}
+
+	// The certificates of 'workmanager init' list the loopback address, but no wildcard.
+	host, port, err := net.SplitHostPort(addr)
+	isWildcard := host == "" || net.ParseIP(host).IsUnspecified()
+	if err == nil && isWildcard {
+		addr = net.JoinHostPort("127.0.0.1", port)
+	}
+
+	scheme := "http://"
+	if cfg.Keys != "" || os.Getenv(term.EnvPrefix+"TLS_CERT") != "" {
+		scheme = "https://"
+	}
+	cfg.Nodes = []string{scheme + addr}
 }
 
 // diagnosis is the JSON output of doctor.

@@ -18,7 +18,7 @@ func DefaultMaxWorkers() int { return ec2.DefaultConfig().Max }
 // checkAWS checks the permissions and the vCPU quota of an EC2 fleet.
 func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
 	if f.Kind != "ec2" {
-		d.add("AWS", Skip, "", "--fleet is %s: no permissions are needed", f.Kind)
+		d.add("AWS", Skip, "", "permissions and quotas are checked only on a node, with --fleet ec2; 'workmanager fleet explain' shows refused launches")
 		return
 	}
 	if f.AMI == "" || len(f.Subnets) == 0 || len(f.Types) == 0 || d.Cluster == "" {

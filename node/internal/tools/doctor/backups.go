@@ -15,6 +15,7 @@ import (
 	"workmanager/node"
 	"workmanager/node/internal/display"
 	"workmanager/node/status"
+	"workmanager/web/api"
 )
 
 const (
@@ -38,7 +39,7 @@ func (d *doctor) checkBackups(ctx context.Context, dir string, isSet bool, now t
 	case hasUnrecorded, !isSet && isElsewhere:
 		state, age := OK, max(now.Sub(last), 0)
 		if age > status.MaxBackupAge {
-			state = Warn
+			state, d.oldBackupAt = Warn, last
 		}
 		d.add("backups", state, backupFix, "the last backup of %s is %s old", d.DataDir, display.Duration(age))
 		return
@@ -68,8 +69,34 @@ func (d *doctor) checkBackups(ctx context.Context, dir string, isSet bool, now t
 	case !newest.Complete:
 		d.add("backups", Warn, backupFix, "%s; the newest, %s, is incomplete", what, newest.Path)
 	case age > status.MaxBackupAge:
+		d.oldBackupAt = newest.MadeAt
 		d.add("backups", Warn, backupFix, "%s; the newest is %s old", what, display.Duration(age))
 	default:
 		d.add("backups", OK, "", "%s; the newest is %s old", what, display.Duration(age))
+	}
+}
+
+// checkReportedBackups checks the age of the last backup that each node reports. Its findings replace
+// the finding of checkBackups if the directory was skipped, or if both would warn of the same backup.
+func (d *doctor) checkReportedBackups(statuses []api.Status) {
+	i := slices.IndexFunc(d.findings, func(f Finding) bool { return f.Check == "backups" })
+	isRepeated := slices.ContainsFunc(statuses, func(st api.Status) bool {
+		return st.LastBackupAt != nil && st.LastBackupAt.Unix() == d.oldBackupAt.Unix() && st.Now.Sub(d.oldBackupAt) > status.MaxBackupAge
+	})
+	isSuperseded := len(statuses) > 0 && i >= 0 && d.findings[i].State == Skip
+	if isRepeated || isSuperseded {
+		d.findings = slices.Delete(d.findings, i, i+1)
+	}
+
+	for _, st := range statuses {
+		if st.LastBackupAt == nil {
+			d.add("backups", Skip, "", "node %s has recorded no backup", st.Node)
+			continue
+		}
+		state, age := OK, max(st.Now.Sub(*st.LastBackupAt), 0)
+		if age > status.MaxBackupAge {
+			state = Warn
+		}
+		d.add("backups", state, "on node "+st.Node+", "+backupFix, "the last backup of node %s is %s old", st.Node, display.Duration(age))
 	}
 }

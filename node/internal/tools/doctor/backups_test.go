@@ -1,14 +1,19 @@
 package doctor
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"workmanager/jobs/store"
 	"workmanager/node"
+	"workmanager/web/api"
 )
 
 func TestCheckBackups(t *testing.T) {
@@ -54,6 +59,56 @@ func TestCheckBackups(t *testing.T) {
 		d.checkBackups(t.Context(), tc.folder, tc.isSet, now.Add(tc.later))
 		if len(d.findings) != 1 || d.findings[0].State != tc.state || !strings.Contains(d.findings[0].What, tc.want) {
 			t.Errorf("%+v: got %+v", tc, d.findings)
+		}
+	}
+}
+
+func TestRun_reportsBackupOfEachNodeOnce(t *testing.T) {
+	now := time.Now().Truncate(time.Second)
+	old, fresh := now.Add(-5*24*time.Hour), now.Add(-time.Hour)
+
+	// data and folder are those of a node whose last backup is old.
+	data, folder, missing := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "missing")
+	s, err := store.Open(t.Context(), data, store.Options{Node: "b"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if _, _, err := node.Backup(t.Context(), data, folder, 7, old); err != nil {
+		t.Fatal(err)
+	}
+	recorded := store.LastBackup(data)
+
+	serve := func(name string, backupAt *time.Time) string {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			_ = json.NewEncoder(w).Encode(api.Status{Node: name, Now: now, Writable: true, LastBackupAt: backupAt})
+		}))
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	for name, tc := range map[string]struct {
+		data, folder string
+		a, b         *time.Time
+		want         []string // state and node of each finding
+	}{
+		"elsewhere":            {missing, missing, &old, &old, []string{"warn node a", "warn node b"}},
+		"elsewhere_none_old":   {missing, missing, &fresh, nil, []string{"ok node a", "skip node b"}},
+		"on_node":              {data, folder, &fresh, &recorded, []string{"ok node a", "warn node b"}},
+		"on_node_same_second":  {data, folder, &recorded, &recorded, []string{"warn node a", "warn node b"}},
+		"on_node_streamed":     {data, missing, &fresh, &recorded, []string{"ok node a", "warn node b"}},
+		"on_node_without_data": {missing, folder, &fresh, &recorded, []string{"ok node a", "warn node b"}},
+		"on_another_node":      {data, folder, &fresh, &fresh, []string{"warn " + folder, "ok node a", "ok node b"}},
+	} {
+		cfg := Config{Timeout: time.Minute, DataDir: tc.data, BackupDir: tc.folder, Nodes: []string{serve("a", tc.a), serve("b", tc.b)}}
+		got := slices.DeleteFunc(Run(t.Context(), cfg), func(f Finding) bool { return f.Check != "backups" })
+
+		matches := func(f Finding, want string) bool {
+			state, subject, _ := strings.Cut(want, " ")
+			return f.State == state && strings.Contains(f.What, subject)
+		}
+		if !slices.EqualFunc(got, tc.want, matches) {
+			t.Errorf("%s: got %+v, want %q", name, got, tc.want)
 		}
 	}
 }

@@ -54,6 +54,9 @@ type Config struct {
 	Join    []string       // gossip addresses, in addition to the addresses reported by the nodes
 	Private *client.Client // if set, the private node (--node @own) is checked instead of Nodes
 	Fleet   Fleet
+
+	// SettingsFile is the service's settings file, if Nodes is only the default address. It need not exist.
+	SettingsFile string
 }
 
 // Fleet holds the settings for a dry-run launch of an EC2 worker, and for the quota check.
@@ -91,6 +94,7 @@ type doctor struct {
 	Config
 	findings     []Finding
 	unresponsive map[string]bool // addresses that accept connections but do not respond
+	oldBackupAt  time.Time       // when the backup was made that checkBackups found too old
 }
 
 func newDoctor(cfg Config) *doctor { return &doctor{Config: cfg, unresponsive: map[string]bool{}} }

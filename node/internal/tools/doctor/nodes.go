@@ -54,11 +54,12 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 		}
 	}
 	isPeerUnresponsive := map[string]bool{} // by the peer's gossip address: its API accepts connections but does not respond
-	for _, node := range slices.Sorted(maps.Keys(seen)) {
-		st := seen[node]
+	statuses := slices.SortedFunc(maps.Values(seen), func(a, b api.Status) int { return cmp.Compare(a.Node, b.Node) })
+	for _, st := range statuses {
 		d.checkStatus(st)
 		isPeerUnresponsive[st.Peer.Gossip] = d.unresponsive[st.Peer.API]
 	}
+	d.checkReportedBackups(statuses)
 	_, keyErr := os.Stat(filepath.Join(d.Keys, keys.GossipFile)) // keyErr matters only if --keys was given
 	for _, g := range gossip {
 		switch {
@@ -131,7 +132,7 @@ func (d *doctor) checkPort(ctx context.Context, what, addr string) bool {
 	if err != nil {
 		fix := "allow TCP to " + addr + " in the security group or firewall"
 		if isRefused(err) {
-			fix = "is the node running? Start it with 'workmanager node', or check 'systemctl status workmanager'"
+			fix = d.refusedFix(addr)
 		}
 		d.add("port", Fail, fix, "%s at %s, TCP: %v", what, addr, err)
 		return false
@@ -158,6 +159,15 @@ func (d *doctor) checkPort(ctx context.Context, what, addr string) bool {
 			"%s resolves to %s on this machine: other machines cannot reach a node that listens there", host, conn.RemoteAddr())
 	}
 	return true
+}
+
+// refusedFix returns the advice for an API address that refuses connections. If addr is only the
+// default and the service is installed, its node may be running at another address.
+func (d *doctor) refusedFix(addr string) string {
+	if _, err := os.Stat(d.SettingsFile); err == nil && strings.HasSuffix(d.Nodes[0], addr) {
+		return "see 'systemctl status workmanager', and check that node with: sudo sh -c 'set -a; . " + d.SettingsFile + "; workmanager doctor'"
+	}
+	return "is the node running? Start it with 'workmanager node', or check 'systemctl status workmanager'"
 }
 
 // unresponsiveFix is the advice for a node that accepts connections but does not respond.
@@ -246,7 +256,7 @@ func (d *doctor) fetchStatus(ctx context.Context, u, token string) (api.Status, 
 	if err != nil {
 		fix := "see the node's log"
 		if code := jobs.CodeOf(err); code == jobs.CodeAuth || code == jobs.CodeForbidden {
-			fix = "set WORKMANAGER_TOKEN to a client or operator token; 'workmanager init' writes one to " + keys.EnvFile
+			fix = "set WORKMANAGER_TOKEN to a client or operator token; 'workmanager init' writes one to " + keys.EnvFile + ", and a node keeps no copy"
 		}
 		d.add("status", Fail, fix, "%s: %v", u, err)
 		return st, false
