@@ -83,6 +83,26 @@ begin() {
 	: >"$tmp/err"
 }
 
+# restore_modes makes the state private and its binaries executable, since a copy from a bucket has
+# lost its modes. It leaves other files alone: --state may name a folder that has some.
+restore_modes() {
+	set_mode 700 "$state" "$state/bin"
+	set_mode 755 "$state/bin/workmanager" "$state/bin"/workmanager-linux-*
+	for entry in ssh_key ssh_key.pub known_hosts client.env operator.env policy.json settings log; do
+		set_mode 600 "$state/$entry"
+	done
+	[ ! -d "$state/keys" ] || chmod -R u+rwX,go-rwx "$state/keys/" || note "warning: cannot set the modes in $state/keys"
+}
+
+# set_mode MODE FILE... sets the mode of the files that exist.
+set_mode() {
+	mode=$1
+	shift
+	for target in "$@"; do
+		[ ! -e "$target" ] || chmod "$mode" "$target" || note "warning: cannot set the mode of $target"
+	done
+}
+
 # absolute PATH prints an absolute path. It expands ~, which a shell leaves in --state=~/x.
 absolute() {
 	case $1 in

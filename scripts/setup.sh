@@ -69,6 +69,7 @@ main() {
 
 	started=$(date +%s)
 	mkdir -p "$state"
+	restore_modes
 	log=$state/log
 	keep_flags
 	number 1 image

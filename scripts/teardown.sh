@@ -61,6 +61,7 @@ main() {
 	[ -z "$dry_run" ] || exit 0
 	confirm
 
+	[ -z "$was" ] || restore_modes # stop_fleet runs the state's binary
 	errors=0
 	denied=''
 	step='stopping the fleet'

@@ -45,8 +45,24 @@ await() {
 peer_of() { if [ "$1" = a ]; then say b; else say a; fi; }
 
 # survey NODE reads what a node has. has NODE LINE and surveyed NODE WORD look it up.
-survey() { await "$patience" "ssh on node $1, from $operator" try_survey "$1" || failed "cannot connect to node $1 by ssh; if $operator is not this machine's public address, pass --ssh-cidr"; }
-try_survey() { run_installer "$1" survey >"$tmp/survey.$1"; }
+#
+# It retries every error but an unusable local key: a node that is booting may also reject a good key.
+survey() {
+	tries_left=$patience
+	until run_installer "$1" survey >"$tmp/survey.$1"; do
+		if grep -q '^Load key ".*/ssh_key": ' "$tmp/err"; then
+			failed "ssh cannot use $state/ssh_key: it must be an intact copy of the key, which only you can read"
+		fi
+
+		tries_left=$((tries_left - 1))
+		[ "$tries_left" -gt 0 ] || failed "cannot connect to node $1 by ssh; if $operator is not this machine's public address, pass --ssh-cidr"
+
+		ssh_error=$(tr -d '\r' <"$tmp/err" | sed '/^$/d' | tail -n 1)
+		wait_for "ssh on node $1, from $operator${ssh_error:+; last error: $ssh_error}"
+	done
+	: >"$tmp/err"
+}
+
 has() { grep -qxF "$2" "$tmp/survey.$1"; }
 surveyed() { sed -n "s/^$2 //p" "$tmp/survey.$1" | tr '\n' ' '; }
 
@@ -90,11 +106,11 @@ ensure_keys() {
 			sed -n "s/^.*\"$role\": *\"\\([^\"]*\\)\".*/\\1/p" "$tmp/made" >"$state/keys.new/$role.token"
 			[ -s "$state/keys.new/$role.token" ] || failed "workmanager init created no $role token"
 		done
-		sed -n 's/^.*"fingerprint": *"\([^"]*\)".*/\1/p' "$tmp/made" >"$state/keys.new/fingerprint"
+		sed -n 's/^.*"fingerprint": *"\([^"]*\)".*/\1/p' "$tmp/made" >"$state/keys.new/fingerprint" # earlier releases read it
 		say "$hosts" >"$state/keys.new/hosts"
 		rm -f "$state/keys.new/client.env" # it names this folder
 		mv "$state/keys.new" "$state/keys"
-		found "created; CA fingerprint $(cat "$state/keys/fingerprint")"
+		found "created in $state/keys"
 	elif [ "$hosts" != "$(cat "$state/keys/hosts")" ]; then
 		for host in $(words_not_in "$(tr '\n' ' ' <"$state/keys/hosts")" "$hosts"); do
 			"$program_here" init --renew --out "$state/keys" --node "$host" >/dev/null 2>"$tmp/err" || failed "cannot renew the certificate of node ${host%=*}"
@@ -103,7 +119,7 @@ ensure_keys() {
 		: >"$tmp/err"
 		say "$hosts" >"$state/keys/hosts"
 	else
-		found "exist; CA fingerprint $(cat "$state/keys/fingerprint")"
+		found "exist in $state/keys"
 	fi
 }
 

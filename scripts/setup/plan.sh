@@ -157,11 +157,12 @@ done_in() {
 	fi
 	[ -z "$changed_client" ] || say "  Clients    client.env has changed: give the new file to your clients, and to workers outside the fleet"
 	[ "$operator_pause" != queue ] || say "  Paused     the queue stays paused, as an operator asked; 'workmanager queue resume' resumes it"
-	say "  Dashboard  https://$(node_field a public_ip):$api/  https://$(node_field b public_ip):$api/   CA fingerprint $(cat "$state/keys/fingerprint")"
+	say "  Dashboard  https://$(node_field a public_ip):$api/  https://$(node_field b public_ip):$api/"
 	[ -n "$allow" ] || say "             (closed to all clients; open it with scripts/setup.sh --state $state --allow-cidr A.B.C.D/32)"
 	for node in a b; do
 		[ -n "$(saved "lasting_$node")" ] || say "             (node $node has no lasting address: a stop or a replacement changes it)"
 	done
+	say "  Browser    warns until you import $state/keys/ca.crt: see \"Trust the certificate in a browser\" in web/docs/pair.md"
 	if [ -n "$own_subnets$egress" ]; then
 		say "  In the VPC https://$(node_field a private_ip):$api,https://$(node_field b private_ip):$api, for clients that a private --allow-cidr admits"
 		say "  Database   for handlers, your database must allow security group $worker_group (wm-$cluster-worker),"

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -47,6 +48,16 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 	cluster := one.setting(t, "cluster")
 	t.Logf("setup: %d calls, %v", len(up.calls), up.took)
 
+	t.Run("it_points_to_the_steps_for_a_browser", func(t *testing.T) {
+		const heading = "Trust the certificate in a browser"
+		wantRun(t, up, 0, "import "+one.state+"/keys/ca.crt", `"`+heading+`" in web/docs/pair.md`)
+		if strings.Contains(up.out, "fingerprint") {
+			t.Errorf("got a fingerprint, want none, since a browser shows another: %s", up)
+		}
+		if !strings.Contains(harness.ReadText(t, "../../../web/docs/pair.md"), "\n## "+heading+"\n") {
+			t.Errorf("pair.md lacks the heading %q", heading)
+		}
+	})
 	t.Run("what_it_asked_for", func(t *testing.T) {
 		launches := callsOf(up.calls, "RunInstances")
 		if len(launches) != 2 {
@@ -131,18 +142,7 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 				}
 			}
 		}
-		err := filepath.WalkDir(one.state, func(name string, e os.DirEntry, err error) error {
-			if err != nil || strings.Contains(name, "/bin") {
-				return err
-			}
-			if fi, err := e.Info(); err == nil && fi.Mode().Perm()&0o077 != 0 {
-				t.Errorf("%s may be opened by others: %v", name, fi.Mode())
-			}
-			return nil
-		})
-		if err != nil {
-			t.Error(err)
-		}
+		wantPrivate(t, one.state)
 		for _, host := range d.hosts(t) {
 			if left, _ := filepath.Glob(filepath.Join(d.folder, host, "home", "*")); len(left) > 0 {
 				t.Errorf("the delivery is still there: %v", left)
@@ -153,14 +153,20 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 	t.Run("elsewhere", func(t *testing.T) { testElsewhere(t, d, one) })
 
 	t.Run("again_nothing_is_made_twice", func(t *testing.T) {
+		loseModes(t, one.state)
+		moved := d.run(t, one, "setup.sh", "--dry-run", "--allow-cidr", "198.51.100.9/32")
+		wantRun(t, moved, 0, "port 22 to 198.51.100.9/32")
+		if got := jobstest.Must(os.Stat(filepath.Join(one.state, "ssh_key"))).Mode(); got != 0o644 {
+			t.Errorf("after a dry run, ssh_key has mode %#o, want 0644 as before", got)
+		}
+
 		before := d.pids(t)
 		r := d.run(t, one, "setup.sh", "--yes")
 		if r.code != 0 || strings.Count(r.out, "no change, not restarted") != 2 {
 			t.Fatalf("exit code %d: %s", r.code, r)
 		}
 		wantRun(t, r, 0, "Restarts      node a", "Restarts      node b", "Will create   no node\n")
-		moved := d.run(t, one, "setup.sh", "--dry-run", "--allow-cidr", "198.51.100.9/32")
-		wantRun(t, moved, 0, "port 22 to 198.51.100.9/32")
+		wantPrivate(t, one.state)
 		for _, c := range writes(r.calls) {
 			if !strings.Contains(c, "SecurityGroupIngress") && c != "PutRolePolicy" { // port 22, and the same policy again
 				t.Errorf("it asks for %s", c)
@@ -194,6 +200,7 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 		}
 	})
 
+	loseModes(t, one.state)
 	down := d.run(t, one, "teardown.sh", "--yes")
 	if down.code != 0 || !strings.Contains(down.out, "0 left of "+cluster) {
 		t.Fatalf("teardown: exit code %d: %s", down.code, down)

@@ -9,9 +9,44 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
+
+// loseModes gives a state folder the modes of a copy from a bucket.
+func loseModes(t *testing.T, state string) {
+	t.Helper()
+	jobstest.Check(t, filepath.WalkDir(state, func(name string, e os.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if e.IsDir() {
+			return os.Chmod(name, 0o755)
+		}
+		return os.Chmod(name, 0o644)
+	}))
+}
+
+// wantPrivate checks that only the owner has access to a state folder, and that its binaries are executable.
+func wantPrivate(t *testing.T, state string) {
+	t.Helper()
+	jobstest.Check(t, filepath.WalkDir(state, func(name string, e os.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+
+		mode := jobstest.Must(e.Info()).Mode().Perm()
+		isBinary := filepath.Dir(name) == filepath.Join(state, "bin")
+		if isBinary && mode&0o100 == 0 {
+			t.Errorf("%s has mode %#o, want it executable", name, mode)
+		}
+		if !isBinary && mode&0o077 != 0 {
+			t.Errorf("%s has mode %#o, want no access for others", name, mode)
+		}
+		return nil
+	}))
+}
 
 // In another region, or with another account's credentials, AWS lists nothing of a deployment.
 // That does not prove the deployment is gone, so its keys and settings must be kept.
