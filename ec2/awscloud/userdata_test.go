@@ -36,6 +36,9 @@ const (
 	sumB        = "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"
 )
 
+// powerOff is the call that ends an instance.
+const powerOff = "systemctl start --no-block --job-mode=replace-irreversibly poweroff.target\n"
+
 func userData() awscloud.UserData {
 	return awscloud.UserData{
 		Nodes: []string{"https://10.0.0.1:5000", "https://10.0.1.1:5000"}, CA: certificate, BinaryPath: "/worker/binary/", HealthPath: "/healthz",
@@ -195,7 +198,7 @@ func TestUserData_runs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if want := "systemd-run --quiet --unit=workmanager-limit --on-active=10m systemctl poweroff\n"; !strings.HasPrefix(calls, want) {
+		if want := "systemd-run --quiet --unit=workmanager-limit --on-active=10m " + powerOff; !strings.HasPrefix(calls, want) {
 			t.Errorf("the first call is not %q:\n%s", want, calls)
 		}
 		if want := "systemctl start workmanager-end.timer workmanager-renew.timer workmanager-worker.service\n"; !strings.HasSuffix(calls, want) {
@@ -266,7 +269,7 @@ func TestUserData_runs(t *testing.T) {
 	ends := func(t *testing.T, u awscloud.UserData) {
 		t.Helper()
 		dir, calls, err := run(t, u)
-		if err == nil || !strings.HasSuffix(calls, "systemctl poweroff\n") || strings.Count(calls, "\n") != 2 {
+		if err == nil || !strings.HasSuffix(calls, powerOff) || strings.Count(calls, "\n") != 2 {
 			t.Errorf("the instance does not end: %v\n%s", err, calls)
 		}
 		if _, err := os.Stat(filepath.Join(dir, "opt/workmanager/workmanager")); err == nil {

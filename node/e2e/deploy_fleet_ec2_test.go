@@ -209,7 +209,7 @@ func TestFleet_onEC2(t *testing.T) {
 		t.Errorf("%d instances were launched, want 2", n)
 	}
 	for _, x := range p.guests.All() {
-		if calls := x.Read("calls"); !strings.Contains(calls, "workmanager-worker.service ended with 0") || !strings.Contains(calls, "poweroff") {
+		if calls := x.Read("calls"); !strings.Contains(calls, "workmanager-worker.service ended with 0") || !strings.Contains(calls, "\npoweroff\n") {
 			t.Errorf("guest %s did:\n%s", x.ID, calls)
 		}
 	}

@@ -83,13 +83,18 @@ func TestFleet_bothNodesSendEqualLaunchRequests(t *testing.T) {
 	} {
 		t.Run(tc.name+"_beside_"+tc.commit, func(t *testing.T) {
 			a, b := launchRequests(t, map[string]string{"a": buildCommit(t, tc.commit)}, tc.flags...)
-			sum := regexp.MustCompile(`sum='[0-9a-f]{64}'`) // each node serves its own binary
-			if sum.ReplaceAllString(a, "") != sum.ReplaceAllString(b, "") {
+			if releaseSpecific.ReplaceAllString(a, "") != releaseSpecific.ReplaceAllString(b, "") {
 				t.Errorf("node a sent\n%s\nnode b sent\n%s", a, b)
 			}
 		})
 	}
 }
+
+// releaseSpecific matches the user data that may differ between releases: the hash of the binary,
+// and the commands that power off, which 0.14.0 changed. Since the hash always differs, EC2 refuses a
+// token that the other release has used, and the scheduler takes another slot (TestScheduler_other_version).
+var releaseSpecific = regexp.MustCompile(`sum='[0-9a-f]{64}'|(?s:\nset -u\n.*?\nnodes=)|` +
+	`\tpower_off\n|\tsystemctl poweroff \|\| shutdown -h now\n|"exec systemctl .*poweroff.*"`)
 
 // describedImage is EC2's description of an image with a root volume of 8 GiB.
 const describedImage = `<DescribeImagesResponse><imagesSet><item><imageId>ami-1</imageId><rootDeviceName>/dev/sda1</rootDeviceName>

@@ -182,7 +182,7 @@ func TestFleet_onEC2ToTheEnd(t *testing.T) {
 		if x.Deaf.Load() && x != killed {
 			continue
 		}
-		if !strings.HasPrefix(calls, "systemd-run --quiet --unit=workmanager-limit --on-active=10m systemctl poweroff\n") {
+		if !strings.HasPrefix(calls, "systemd-run --quiet --unit=workmanager-limit --on-active=10m systemctl start --no-block --job-mode=replace-irreversibly poweroff.target\n") {
 			t.Errorf("%s does not begin with its end:\n%s", x.ID, calls)
 		}
 		if strings.Contains(log, "worker started") && !strings.Contains(log, "served a binary with the wrong SHA-256") {
@@ -230,7 +230,7 @@ func TestFleet_onEC2WithWrongBinary(t *testing.T) {
 	p.submit(p.a, "x", endless)
 	harness.PollSlowly(t, 3*time.Minute, "an instance has ended", func() string {
 		for _, x := range p.guests.All() {
-			if strings.Contains(x.Read("calls"), "poweroff") && len(x.Processes()) == 0 {
+			if strings.Contains(x.Read("calls"), "\npoweroff\n") && len(x.Processes()) == 0 {
 				return ""
 			}
 		}

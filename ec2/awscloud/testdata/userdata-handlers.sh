@@ -3,10 +3,19 @@
 # and has no secret: every process on this instance can read it.
 set -u
 
+# Since systemd 257, logind refuses "systemctl poweroff" and "shutdown" while apt
+# holds an inhibitor lock, and polkit may refuse --ignore-inhibitors even to root.
+# These commands do not ask logind, nor do the actions of a unit.
+power_off() {
+	systemctl start --no-block --job-mode=replace-irreversibly poweroff.target ||
+		systemctl poweroff --force --force
+}
+
 # First of all: this instance ends, whatever goes wrong below. The end is put
 # off each minute that the worker runs and a node answers.
-systemd-run --quiet --unit=workmanager-limit --on-active=10m systemctl poweroff ||
-	shutdown -h +10
+systemd-run --quiet --unit=workmanager-limit --on-active=10m \
+	systemctl start --no-block --job-mode=replace-irreversibly poweroff.target ||
+	{ (sleep 600 && power_off) >/dev/null 2>&1 & }
 
 nodes='https://10.0.0.1:5000 https://10.0.1.1:5000'
 args='--idle-timeout 90s --cutoff-timeout 10m'
@@ -17,7 +26,7 @@ units=$prefix/etc/systemd/system
 
 end() {
 	echo "workmanager: $1: terminating this instance" >&2
-	systemctl poweroff || shutdown -h now
+	power_off
 	exit 1
 }
 
@@ -155,7 +164,7 @@ Description=the end of this instance, ten minutes after the last word of a node
 
 [Service]
 Type=oneshot
-ExecStart=/bin/sh -c "exec systemctl poweroff"
+ExecStart=/bin/sh -c "exec systemctl start --no-block --job-mode=replace-irreversibly poweroff.target"
 UNIT
 
 cat >"$units/workmanager-end.timer" <<UNIT
