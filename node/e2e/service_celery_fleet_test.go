@@ -20,7 +20,7 @@ func TestCelery_fleetGoesFromZeroWorkersToZero(t *testing.T) {
 	harness.WriteText(t, filepath.Join(f.dir, "app", "start.sh"), "#!/bin/sh\n"+
 		"export SITE_DIRECTORY="+shellWord(site.dir)+" PYTHONPATH="+shellWord(site.dir)+"\n"+
 		"exec "+shellWord(site.python)+" -m celery -A test_fleet worker -c 2\n")
-	f.operate("workmanager program add app --serves celery.celery --slots 2 --per-process 2 --as web --with app -- sh app/start.sh")
+	f.operate("workmanager program add app --serves celery.celery,celery-revoked --slots 2 --per-process 2 --as web --with app -- sh app/start.sh")
 	if n := f.launches(); n != 0 {
 		t.Fatalf("%d workers were launched before the first task", n)
 	}

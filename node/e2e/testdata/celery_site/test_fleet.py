@@ -40,6 +40,11 @@ class Fleet(unittest.TestCase):
             job = client.wait(support.jobs_of(failed.id)[0], 120)
         self.assertEqual((job["state"], job.get("error")), ("failed", "ValueError: on purpose"))
 
+    def test_worker_completes_a_due_revocation_record(self) -> None:
+        with workmanager.Client() as client:
+            (record,) = client.submit_many([{"kind": "celery-revoked", "name": "a-distant-task"}])
+            self.assertEqual(client.wait(record, 120)["state"], "completed")
+
     def test_worker_answers_inspect_active(self) -> None:
         held = hold.delay()
         try:
