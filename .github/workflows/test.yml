@@ -36,7 +36,11 @@ jobs:
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
           rm -f /etc/dpkg/dpkg.cfg.d/docker # it may exclude manuals, and a test reads that of GNU parallel
-      - uses: mamba-org/setup-micromamba@v2
+      - name: Allow user namespaces # Ubuntu's AppArmor rule denies a worker that is not root its sandbox
+        run: |
+          rule=/proc/sys/kernel/apparmor_restrict_unprivileged_userns
+          if [ -e "$rule" ]; then echo 0 >"$rule"; fi
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -83,6 +87,10 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Allow user namespaces # Ubuntu's AppArmor rule denies a worker that is not root its sandbox
+        run: |
+          rule=/proc/sys/kernel/apparmor_restrict_unprivileged_userns
+          if [ -e "$rule" ]; then echo 0 >"$rule"; fi
       - name: go test ./...
         run: go test -json -timeout 40m ./... | go run ./scripts/testlog
 

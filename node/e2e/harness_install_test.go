@@ -51,3 +51,28 @@ func TestHarness_installFallsBackCachesAndNamesAMissingTool(t *testing.T) {
 		}
 	}
 }
+
+func TestHarness_installReplacesAnOldNodeJS(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	harness.Need(t, false, "timeout")
+	for version, want := range map[string]bool{"v8.17.0": true, "v18.20.4": true, "v20.20.2": false} {
+		dir := t.TempDir()
+		for name, text := range map[string]string{
+			"node":       "echo " + version,
+			"npm":        "",
+			"micromamba": `mkdir -p "$5/bin"; touch "$5/bin/node" "$5/bin/npm"`,
+		} {
+			if err := harness.WriteExecutable(filepath.Join(dir, name), []byte("#!/bin/sh\n"+text)); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		cmd := exec.CommandContext(t.Context(), "../../.ci/install", "node,npm")
+		cmd.Env = []string{"PATH=" + dir + ":/usr/bin:/bin", "XDG_CACHE_HOME=" + dir + "/cache"}
+		out, err := cmd.CombinedOutput()
+		if got := strings.Contains(string(out), "PATH="+dir+"/cache/"); err != nil || got != want {
+			t.Errorf("Node.js %s: got replaced %t, %v, want %t:\n%s", version, got, err, want, out)
+		}
+	}
+}
