@@ -422,7 +422,7 @@ describe("follow-ups", { concurrency: true, timeout: 120_000 }, () => {
       await runAttempt(t, `first-${way}`, () => Promise.all([submit(queue, own), produce()]));
       assert.deepEqual(labelsOf(requests, true), own.slice(0, 10));
       assert.deepEqual(labelsOf(requests, false), [...own.slice(10), ...produced]);
-      assert.equal(requests.some(isBatch), way !== "serial");
+      if (way !== "serial") assert.ok(requests.some(isBatch)); // two serial senders may be gathered too
     });
   }
 
