@@ -25,7 +25,7 @@ func readSource(t *testing.T, fromRoot string) string {
 }
 
 func TestManual_namesOnlyCodeThatExists(t *testing.T) {
-	for _, page := range []string{"web/docs/design.md", "web/docs/go-client.md", "node/CONTRIBUTING.md"} {
+	for _, page := range []string{"web/docs/design.md", "web/docs/go-client.md", ".github/CONTRIBUTING.md"} {
 		text := readSource(t, page)
 		for _, m := range sourcePath.FindAllStringSubmatch(text, -1) {
 			if found, _ := filepath.Glob(filepath.Join("..", m[1])); len(found) == 0 {

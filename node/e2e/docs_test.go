@@ -25,7 +25,7 @@ import (
 // pages are those for people, from this folder.
 var pages = func() []string {
 	manual, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
-	return append(manual, "../../README.md", "../../node/CONTRIBUTING.md")
+	return append(manual, "../../README.md", "../../.github/CONTRIBUTING.md")
 }()
 
 var (
