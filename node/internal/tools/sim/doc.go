@@ -19,6 +19,30 @@
 //   - A node's shadow is the simulator's own copy of its rows. The oracle is the code that checks the guarantees.
 //   - A crash point is a place in the code where the simulator may kill a node.
 //
+// Violations and tests name these invariants by number. Other packages test I4, I11 and I13.
+//
+//	I1   A job that was acknowledged as "both" survives the loss or rollback of one disk, and returns to that disk.
+//	I2   A crash loses nothing that the node has committed.
+//	I3   Once the faults end, both nodes get equal rows, and no others than the clients' jobs.
+//	I4   The merge is commutative, associative and idempotent, and never moves a row back.
+//	I5   A result is right, and a node that has shown it never shows an earlier state or another value.
+//	I6   Retention deletes only jobs that have ended.
+//	I7   A deleted job does not open again, except after a rollback or a new submit of its key.
+//	I8   A node's lseq rises with each change, in commit order, also across restarts.
+//	I9   The peer's rows and the cursor behind them are committed together.
+//	I10  After the first contact a pair works without gossip, and gossip alone confirms nothing.
+//	I11  Catching up costs what has changed, whatever the size of the store.
+//	I12  The survivor can soon lease the open jobs of a dead node.
+//	I13  Mistaking a node for dead repeats at most one job for each worker.
+//	I14  A committed write is acknowledged as "both" or "local", or its error says that it was committed.
+//	I15  A reader of the results sees each one that is kept, even if it changes nodes, or is told to start over.
+//	I16  Once a purge is on both nodes, neither has the job's values. Only a rollback brings them back, for a while.
+//	I17  A node never denies a job that its peer has, even if it cannot ask the peer.
+//	I18  A consumer gets each result at least once.
+//	I19  A pull that is repeated with its key returns the same results.
+//	J1   A retry reopens a failed job.
+//	J2   A checkpoint lies before the end of its chain.
+//
 // sim.go has the Config and the outcome. The simulation of hash jobs:
 //
 //	world.go             the two nodes and the order of events; node.go is one node
