@@ -13,6 +13,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
+	"workmanager/node/internal/display"
 	"workmanager/node/run/journal"
 )
 
@@ -154,7 +155,7 @@ func (inv *invocation) findRun(ctx context.Context) string {
 func (inv *invocation) describe() journal.Invocation {
 	d := journal.Invocation{
 		Family: inv.runID("", 0), Tag: inv.tag, Node: inv.cfg.Node, Key: inv.cfg.Key, Dir: jobs.Arg(inv.dir.Path),
-		Kind: inv.cfg.Kind, Label: ClipName(inv.cfg.Label), Worker: inv.cfg.Worker, Priority: inv.cfg.Priority, Retries: inv.policy.Retry.Retries,
+		Kind: inv.cfg.Kind, Label: display.ClipName(inv.cfg.Label), Worker: inv.cfg.Worker, Priority: inv.cfg.Priority, Retries: inv.policy.Retry.Retries,
 		HasStdin: !inv.command.IsInputInArgs, Programs: inv.version.fingerprints, Version: inv.version.hash, UsesHistory: inv.policy.UsesHistory,
 	}
 	for _, word := range inv.cfg.Command {

@@ -4,9 +4,8 @@ import (
 	"cmp"
 	"os"
 	"strconv"
-	"strings"
 
-	"workmanager/jobs"
+	"workmanager/node/internal/display"
 	"workmanager/node/run/journal"
 )
 
@@ -46,7 +45,7 @@ func (inv *invocation) runName(random string) string {
 
 // runTag returns the name of a run in lists: its label or else its kind, and a hash.
 func (inv *invocation) runTag(name string) string {
-	return ClipName(cmp.Or(inv.cfg.Label, inv.cfg.Kind) + "~" + tagHash(name))
+	return display.ClipName(cmp.Or(inv.cfg.Label, inv.cfg.Kind) + "~" + tagHash(name))
 }
 
 func tagHash(name string) string { return journal.Identity(name)[:8] }
@@ -61,13 +60,4 @@ func jobKey(runName string, j *JobSpec, attachmentParts, version []string, gener
 		key += "-" + strconv.Itoa(generation)
 	}
 	return key
-}
-
-// ClipName shortens a name to the node's limit, keeping the end.
-func ClipName(name string) string {
-	name = strings.ToValidUTF8(name, "\uFFFD") // JSON encoding would do this too, and it can lengthen the name
-	if len(name) <= jobs.MaxNameBytes {
-		return name
-	}
-	return strings.ToValidUTF8(name[len(name)-jobs.MaxNameBytes:], "")
 }

@@ -8,9 +8,8 @@ import "fmt"
 // registers that are reserved for the oldest operations that are not scheduled yet.
 func (p *program) schedule(window, slack, regs int) ([]int, error) {
 	const (
-		loadAhead = 24 // unused: a constant is loaded just before its use
-		stuck     = 64 // cycles without progress after which scheduling fails
-		near      = 3  // how many operations after the oldest may also use the reserved registers
+		stuck = 64 // cycles without progress after which scheduling fails
+		near  = 3  // how many operations after the oldest may also use the reserved registers
 	)
 	uses := p.uses()
 	live := 0

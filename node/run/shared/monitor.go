@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs/ctxtime"
-	"workmanager/node/run"
+	"workmanager/node/internal/display"
 	"workmanager/web/api"
 )
 
@@ -54,7 +54,7 @@ type Monitor struct {
 func (r *Run) NewMonitor(inv *controller) *Monitor {
 	return &Monitor{
 		queue: r.queue, invocation: inv, sending: make(chan struct{}, 1), started: make(chan struct{}, 1),
-		base: api.RunHeartbeat{Run: r.cfg.Tag, Invocation: rand.Text()[:12], Kind: r.cfg.Kind, Label: run.ClipName(r.cfg.Label), Worker: r.cfg.Worker},
+		base: api.RunHeartbeat{Run: r.cfg.Tag, Invocation: rand.Text()[:12], Kind: r.cfg.Kind, Label: display.ClipName(r.cfg.Label), Worker: r.cfg.Worker},
 	}
 }
 

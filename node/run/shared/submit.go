@@ -14,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
+	"workmanager/node/internal/display"
 	"workmanager/node/run"
 	"workmanager/web/client"
 )
@@ -136,7 +137,7 @@ func (j *Job) command(f form) []string {
 func (s *submitter) bareTask(j *Job, f form) client.Task {
 	cfg := s.cfg
 	t := client.Task{
-		Kind: cfg.Kind, Name: run.ClipName(j.Name), Key: j.Key, Run: cfg.Tag, Label: run.ClipName(cfg.Label), OutputName: run.ClipName(j.OutputName),
+		Kind: cfg.Kind, Name: display.ClipName(j.Name), Key: j.Key, Run: cfg.Tag, Label: display.ClipName(cfg.Label), OutputName: display.ClipName(j.OutputName),
 		Priority: cfg.Priority, Retries: cfg.Retries, Needs: client.Needs{Arch: jobs.NoArch},
 	}
 	if cfg.Retries == 0 {

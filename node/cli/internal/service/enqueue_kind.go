@@ -116,5 +116,5 @@ func checkGroupFlags(c *cli.Context) error {
 
 // jobNameOf returns the end of a file's name, in a form that nodes accept as a job's name.
 func jobNameOf(file string) string {
-	return clipName(display.Printable(file))
+	return display.ClipName(display.Printable(file))
 }

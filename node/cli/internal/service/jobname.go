@@ -12,6 +12,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/lazyregexp"
 	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -118,7 +119,7 @@ func findJobByShortID(c *cli.Context, cl *client.Client, digits string, rule arg
 // findJobByName returns the newest job with the given name, preferring a case-sensitive match, and the number of such jobs.
 // An unknown name may be a mistyped ID, so it is a usage error.
 func findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, int64, error) {
-	name = clipName(name)
+	name = display.ClipName(name)
 	l, totals, err := cl.Find(c.Context, client.Search{JobFilter: api.JobFilter{Name: name}, Newest: true})
 	_, parseErr := jobs.ParseID(name)
 	switch {
@@ -181,10 +182,4 @@ func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client, rule argRule
 		return nil, term.Usagef("%s needs a job ID, or - to read them from stdin", strings.TrimPrefix(c.Command.HelpName, c.App.HelpName+" "))
 	}
 	return ids, nil
-}
-
-// clipName shortens a name as "workmanager run" does when it submits a job: to the node's limit, keeping the end.
-func clipName(name string) string {
-	name = strings.ToValidUTF8(name, "\uFFFD")
-	return strings.ToValidUTF8(name[max(len(name)-jobs.MaxNameBytes, 0):], "")
 }

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
+	"workmanager/node/internal/display"
 	"workmanager/node/run/journal"
 )
 
@@ -100,7 +101,7 @@ func newJob(r *journal.Record) store.IndexedJob {
 			Priority: uint8(min(max(inv.Priority, 0), jobs.MaxPriority)), CreatedAt: r.Time,
 		},
 		Task: jobs.Task{
-			Name: clipName(r.Name), Tags: jobs.Tags{Run: inv.Tag, Label: clipName(inv.Label), Output: clipName(r.OutputName)},
+			Name: display.ClipName(r.Name), Tags: jobs.Tags{Run: inv.Tag, Label: display.ClipName(inv.Label), Output: display.ClipName(r.OutputName)},
 			Retries: inv.Retries, Needs: jobs.Needs{Arch: jobs.NoArch}, Action: action,
 		},
 	}
@@ -118,12 +119,6 @@ func workerOf(inv *journal.Invocation) string {
 		return jobs.RunWorkerPrefix + inv.Host
 	}
 	return inv.Worker
-}
-
-// clipName shortens a name to its last jobs.MaxNameBytes bytes, as a run does when it submits the name to a node.
-func clipName(name string) string {
-	name = strings.ToValidUTF8(name, "\uFFFD")
-	return strings.ToValidUTF8(name[max(len(name)-jobs.MaxNameBytes, 0):], "")
 }
 
 // encodeAction returns the action of a job. Arguments that do not fit are replaced by a note.
