@@ -165,7 +165,7 @@ paths:
         With `consume=true`, returns the oldest results first and withholds them from other clients.
         Results are marked as pulled once the response is written, even if it never arrives. So send a new
         `Idempotency-Key` with each pull, and repeat a failed pull with the same key. The manual's page
-        "Guarantees and failures" has the promise of delivery. A consumed result leaves this list but remains in
+        "Guarantees" has the promise of delivery. A consumed result leaves this list but remains in
         `GET /v1/jobs/{id}` and `GET /v1/results` until retention ends.
 
         A node holds back the results that it doubts, as after a quarantine, until it has recomputed them,

@@ -27,7 +27,7 @@ import (
 
 const (
 	applicationsPage = "../../web/docs/applications.md"
-	fleetPage        = "../../web/docs/fleet.md"
+	fleetPage        = "../../web/docs/fleet-programs.md"
 	// fleetTimeout bounds a launch, a rollout or the end of a fleet on a busy machine.
 	fleetTimeout = 3 * time.Minute
 )
@@ -35,7 +35,7 @@ const (
 // handlerFleet is a pair whose fleet runs handlers, with the directory of a user who deploys to it.
 type handlerFleet struct {
 	*ec2Pair
-	dir   string // has app/, as in fleet.md
+	dir   string // has app/, as in fleet-programs.md
 	nodes string // the user's WORKMANAGER_NODE
 }
 
@@ -93,7 +93,7 @@ func fleetWorkers(keys string) (pids []int) {
 	return pids
 }
 
-// pageLine returns the line of fleet.md that starts with prefix.
+// pageLine returns the line of fleet-programs.md that starts with prefix.
 func pageLine(t *testing.T, prefix string) string {
 	t.Helper()
 	for line := range strings.Lines(harness.ReadText(t, fleetPage)) {
@@ -101,7 +101,7 @@ func pageLine(t *testing.T, prefix string) string {
 			return line
 		}
 	}
-	t.Fatalf("fleet.md has no line that starts with %q", prefix)
+	t.Fatalf("fleet-programs.md has no line that starts with %q", prefix)
 	return ""
 }
 
@@ -141,7 +141,7 @@ func (f *handlerFleet) operate(line string) string {
 	return f.run("operator", "sh", "-ec", line)
 }
 
-// deploy registers a script as the next version of app, with the command of fleet.md.
+// deploy registers a script as the next version of app, with the command of fleet-programs.md.
 func (f *handlerFleet) deploy(t *testing.T, script string) {
 	t.Helper()
 	harness.WriteText(t, filepath.Join(f.dir, "app", "worker.py"), script)

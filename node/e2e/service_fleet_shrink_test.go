@@ -22,7 +22,7 @@ func TestFleet_shrinksAfterABurstAndLaunchesAsSimulated(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const (
-		slots      = 8 // as deployed by fleet.md
+		slots      = 8 // as deployed by fleet-programs.md
 		maxWorkers = 8
 		burst      = 17
 		seconds    = 12

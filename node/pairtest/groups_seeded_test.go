@@ -40,7 +40,7 @@ func TestPrograms_groupsSeeded(t *testing.T) {
 }
 
 // groupWalk takes random steps with groups of one kind, and checks the column "a healthy pair" of
-// web/docs/guarantees.md.
+// web/docs/failures.md.
 type groupWalk struct {
 	*virtualPair
 	kind         string
