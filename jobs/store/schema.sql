@@ -6,7 +6,7 @@
 -- OVERVIEW
 --
 -- Every job is a row of the table jobs. A hash job (kind IS NULL) iterates SHA-512, and needs no other row.
--- A program job runs a command, and also has a row in tasks, with the same n, unless it was purged.
+-- A program job runs a command or a handler, and also has a row in tasks, with the same n, unless it was purged.
 --
 --            hash job                                program job
 --   state    jobs.rank; its progress is in           jobs.rank; tasks.phase says whether an open job

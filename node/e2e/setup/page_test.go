@@ -91,7 +91,9 @@ func TestDeploy_page(t *testing.T) {
 	}
 	p := place{filepath.Join(dir, ".workmanager", "prod")}
 
-	says(run(blocks[0]), "Cost  ", "Cost  ", "value correct", "Ready in", `"session": "sync"`)
+	// A tiny job launches no worker, so the nodes remain the only processes to count below.
+	setUp := strings.Replace(blocks[0], " -n 1000000 ", " -n 1 ", 1)
+	says(run(setUp), "Cost  ", "Cost  ", "value correct", "Ready in", `"session": "sync"`)
 	cluster := p.setting(t, "cluster")
 	if b, err := os.ReadFile(filepath.Join(p.state, "settings")); err != nil || !strings.Contains(string(b), "\nimage_amd64=") {
 		t.Errorf("the settings have no image_…, which the page names: %v", err)
