@@ -60,7 +60,10 @@ func TestDocs_readmeFirstScreen(t *testing.T) {
 	if shown := fmt.Sprintf("%x…", sum[:8]); !strings.Contains(readme, shown) {
 		t.Errorf("the README does not show %s", shown)
 	}
-	jsonBody := regexp.MustCompile(`--json '\{"data":[^']*'`).FindString(readme)
+	jsonBody := regexp.MustCompile(`--json '\{"data":[^']*'`).FindString(harness.ReadText(t, tutorialPage))
+	if jsonBody == "" {
+		t.Fatal("the tutorial shows no JSON body")
+	}
 	for _, line := range []string{enqueue, strings.Replace(enqueue, "-d data=hello", jsonBody, 1)} {
 		var submitted map[string]string
 		if out := shell(line); json.Unmarshal(out, &submitted) != nil || submitted["Work ID"] == "" {
