@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -27,17 +26,11 @@ func startOnSmallDisk(t *testing.T) (n *harness.Node, fillFor func(d time.Durati
 	}
 	n = harness.StartNode(t, filepath.Join(mnt, "data"), ns.enter(), "--workers", "0")
 	return n, func(d time.Duration, meanwhile func()) {
-		ballast := ns.path(filepath.Join(mnt, "ballast"))
-		jobstest.Check(t, os.Mkdir(ballast, 0o700))
-		fill(t, filepath.Join(ballast, "first"))
+		release := keepFull(t, ns.path(filepath.Join(mnt, "ballast")))
 		end := time.Now().Add(d)
 		meanwhile()
-
-		for i := 0; time.Now().Before(end); i++ { // takes the space of the WAL too, once the node has emptied it
-			fill(t, filepath.Join(ballast, fmt.Sprint(i)))
-			harness.Pause(100 * time.Millisecond)
-		}
-		jobstest.Check(t, os.RemoveAll(ballast))
+		harness.Pause(time.Until(end))
+		release()
 	}
 }
 

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,10 +13,12 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
@@ -129,8 +132,7 @@ func TestDisk_full(t *testing.T) {
 	}
 	done := n.Enqueue("done before", 1)
 
-	ballast := ns.path(filepath.Join(mnt, "ballast"))
-	fill(t, ballast)
+	release := keepFull(t, ns.path(filepath.Join(mnt, "ballast")))
 	try := 0 // makes each body unique: a probe may be accepted, and check rejects two jobs with one value
 	full := func(method, path string, f form) {
 		t.Helper()
@@ -182,9 +184,7 @@ func TestDisk_full(t *testing.T) {
 		n.Must(http.StatusOK, "GET", "/healthz", nil)
 	}
 
-	if err := os.Remove(ballast); err != nil {
-		t.Fatal(err)
-	}
+	release()
 	before := l.len()
 	harness.Poll(t, 30*time.Second, "jobs are acknowledged again", func() string {
 		if l.len() <= before {
@@ -228,6 +228,32 @@ var errLargeDisk = errors.New("the file system is larger than a test would make"
 func fill(t testing.TB, name string) {
 	t.Helper()
 	jobstest.Check(t, fillAtMost(name, maxFilledBytes))
+}
+
+// keepFull fills the file system of a new directory, and also takes the space that a node frees by emptying its WAL.
+// release removes the directory.
+func keepFull(t testing.TB, dir string) (release func()) {
+	t.Helper()
+	jobstest.Check(t, os.Mkdir(dir, 0o700))
+	fill(t, filepath.Join(dir, "first"))
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var filling sync.WaitGroup
+	t.Cleanup(filling.Wait)
+	filling.Go(func() {
+		for i := 0; ctxtime.Sleep(ctx, 100*time.Millisecond) == nil; i++ {
+			if err := fillAtMost(filepath.Join(dir, fmt.Sprint(i)), maxFilledBytes); err != nil {
+				t.Error(err)
+				return
+			}
+		}
+	})
+
+	return func() {
+		cancel()
+		filling.Wait()
+		jobstest.Check(t, os.RemoveAll(dir))
+	}
 }
 
 // fillAtMost refuses a file system of over maxBytes, and never writes more than that.

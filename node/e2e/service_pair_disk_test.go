@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -42,8 +41,7 @@ func TestPair_diskFull(t *testing.T) {
 	well := rate(l, begin)
 	before, _ := l.longest(time.Time{}, time.Now())
 
-	ballast := ns.path(filepath.Join(mnt, "ballast"))
-	fill(t, ballast)
+	release := keepFull(t, ns.path(filepath.Join(mnt, "ballast")))
 	begin = time.Now()
 	reason := p.a.Local(20 * time.Second)
 	turned := time.Since(begin)
@@ -60,10 +58,8 @@ func TestPair_diskFull(t *testing.T) {
 	}
 	b.checkNoFaults(t)
 
+	release()
 	if err := ns.run("mount", "-o", "remount,size=512m", mnt); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
 	again := p.a.Both(convergeTimeout)
