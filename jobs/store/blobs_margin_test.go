@@ -50,9 +50,7 @@ func newMarginStore(t *testing.T, maxBytes int64, empty disk.Space) *marginStore
 	var err error
 	s.Store, err = Open(t.Context(), s.dir, opt)
 	jobstest.Check(t, err)
-	s.Blobs.files = jobstest.Must(content.Open(filepath.Join(s.dir, datadir.Blobs), content.Options{
-		Named: s.Blobs.isReferenced, MaxBytes: maxBytes, StatDisk: opt.StatDisk, // the WAL takes none of this disk
-	}))
+	s.ignoreWAL()
 	return s
 }
 

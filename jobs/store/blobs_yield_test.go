@@ -3,15 +3,18 @@ package store
 import (
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/content"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/store/internal/datadir"
 )
 
 const (
@@ -44,7 +47,14 @@ func newYieldStore(t *testing.T) *yieldStore {
 		Log: slog.New(slog.NewTextHandler(&s.log, nil)),
 	})
 	jobstest.Check(t, err)
+	s.ignoreWAL()
 	return s
+}
+
+// ignoreWAL is for a fake disk of which the WAL takes nothing. The store must have no files yet.
+func (s *quotaStore) ignoreWAL() {
+	opt := content.Options{Named: s.Blobs.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log, StatDisk: s.opt.StatDisk}
+	s.Blobs.files = jobstest.Must(content.Open(filepath.Join(s.dir, datadir.Blobs), opt))
 }
 
 // run completes n jobs with distinct outputs.
@@ -213,8 +223,6 @@ func TestQuota_backupDoesNotShrinkTheShare(t *testing.T) {
 func TestQuota_crowdedDiskKeepsTheReserveForOtherClients(t *testing.T) {
 	s := newYieldStore(t)
 	s.run("ann", 7, yieldOutput)
-	s.truncateWAL(t.Context()) // it would count as free space
-	s.disk.walPeak = 0
 	s.space = disk.Space{Total: 2 * yieldDisk, Free: 1 << 20}
 	for owner, code := range map[string]jobs.Code{"ann": jobs.CodeLimited, "bob": ""} {
 		o := s.order(owner, "mail", "")
