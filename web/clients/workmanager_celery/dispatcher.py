@@ -353,7 +353,7 @@ def _continue_in_thread(delivery: Delivery, step: Callable[[], None]) -> None:
 
 def _is_foreign(job: workmanager.Attempt) -> bool:
     """Report whether a job is another client's. Every task has a label, which a token with --serves does not get."""
-    return not job.label and not job.name.startswith(lost.FOLLOW_UP_PREFIX)
+    return not job.label and not job.name.startswith(lost.CLEANUP_PREFIX)
 
 
 def _cancel_job(job: workmanager.Attempt) -> None:

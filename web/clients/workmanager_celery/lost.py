@@ -1,6 +1,6 @@
 """Ends the results of abandoned jobs: those that a node has failed because their workers were lost.
 
-Every worker submits a follow-up job to the kind of each abandoned job. Its key makes these one job, and its lease
+Every worker submits a cleanup job to the kind of each abandoned job. Its key makes these one job, and its lease
 chooses the worker that stores the failure. It has no copy of the message, which an older worker would run.
 """
 
@@ -22,7 +22,7 @@ from . import clients, private
 
 log = logging.getLogger("workmanager.celery")
 
-FOLLOW_UP_PREFIX = "failure of "  # begins the name of a follow-up job
+CLEANUP_PREFIX = "failure of "  # begins the name of a cleanup job
 _HINT = "the job may be killing its worker"  # LossHint in jobs/attempts.go
 _INTERVAL = 30.0  # seconds between looks, on average
 _RELIST_INTERVAL = 600.0  # seconds; the last list may have come from a node that was behind
@@ -30,7 +30,7 @@ _MAX_AGE = timedelta(days=7)  # for which a node keeps a failed job's input by d
 
 
 def watch(kinds: Callable[[], Collection[str]], stop: threading.Event) -> None:
-    """Start a thread that submits the follow-up jobs of the given kinds until stop is set."""
+    """Start a thread that submits the cleanup jobs of the given kinds until stop is set."""
     threading.Thread(target=_watch, args=(kinds, stop), name="workmanager_celery_lost", daemon=True).start()
 
 
@@ -54,14 +54,14 @@ def _watch(kinds: Callable[[], Collection[str]], stop: threading.Event) -> None:
 
 
 def _submit_missing(kinds: set[str], submitted: set[bytes]) -> set[bytes]:
-    """Submit the follow-up jobs whose inputs are not in submitted. Return the inputs of all."""
+    """Submit the cleanup jobs whose inputs are not in submitted. Return the inputs of all."""
     oldest = datetime.now(timezone.utc) - _MAX_AGE
     inputs = set()
     for job in clients.current().jobs(state="failed", error=_HINT):
         if job["kind"] in kinds and _is_abandoned(job) and isoparse(job["finished_at"]) > oldest:
-            if _follow_up_input(job) not in submitted:
-                _submit_follow_up(job)
-            inputs.add(_follow_up_input(job))
+            if _cleanup_input(job) not in submitted:
+                _submit_cleanup(job)
+            inputs.add(_cleanup_input(job))
     return inputs
 
 
@@ -70,31 +70,31 @@ def _is_abandoned(job: workmanager.Job) -> bool:
     return job["state"] == "failed" and bool(re.fullmatch(rf"\d.*; {_HINT}", job.get("error", "")))
 
 
-def _follow_up_input(job: workmanager.Job) -> bytes:
+def _cleanup_input(job: workmanager.Job) -> bytes:
     """The last attempt's time distinguishes a second failure, after a retry."""
     return json.dumps({"abandoned": job["id"], "at": job["tries"][-1]["at"]}).encode()
 
 
-def _submit_follow_up(job: workmanager.Job) -> None:
+def _submit_cleanup(job: workmanager.Job) -> None:
     key = f"celery-lost:{job['id']}:{job['tries'][-1]['at']}"
-    name = FOLLOW_UP_PREFIX + job["id"]
-    clients.current().submit(job["kind"], _follow_up_input(job), key=key, name=name, priority=9)
+    name = CLEANUP_PREFIX + job["id"]
+    clients.current().submit(job["kind"], _cleanup_input(job), key=key, name=name, priority=9)
 
 
 def abandoned_id(job: workmanager.Attempt) -> str | None:
-    """Return the ID of the abandoned job, if job is a follow-up job."""
+    """Return the ID of the abandoned job, if job is a cleanup job."""
     match = re.match(rb'\{"abandoned": "([0-9a-f-]+)"', job.input)
     return match[1].decode() if match else None
 
 
-def load(job_id: str, follow_up: workmanager.Attempt) -> tuple[bytes, str] | None:
+def load(job_id: str, cleanup: workmanager.Attempt) -> tuple[bytes, str] | None:
     """Return an abandoned job's input and error, unless it is retried, gone, or another client's."""
     client = clients.current()
     try:
         job = client.get(job_id)
-        if not _is_abandoned(job) or _follow_up_input(job) != follow_up.input:
+        if not _is_abandoned(job) or _cleanup_input(job) != cleanup.input:
             return None
-        if job.get("owner") != client.get(follow_up.id).get("owner"):
+        if job.get("owner") != client.get(cleanup.id).get("owner"):
             return None
         return private.read_input(client, job_id), job["error"]
     except workmanager.Error as error:

@@ -91,8 +91,8 @@ def abandon(queue: str, task_id: str) -> workmanager.Job:
     return client.wait(job_of(task_id), 60)
 
 
-def follow_ups(job: workmanager.Job) -> list[str]:
-    """Return the states of a job's follow-up jobs."""
+def cleanups(job: workmanager.Job) -> list[str]:
+    """Return the states of a job's cleanup jobs."""
     return [found["state"] for found in client.jobs(name=f"failure of {job['id']}")]
 
 
@@ -293,7 +293,7 @@ class Abandoned(unittest.TestCase):
         abandon(chord_queue, body.parent.results[0].id)
 
         with worker(f"{queue},{chord_queue}", "prefork"), worker(f"{queue},{chord_queue}"):
-            support.wait_for(lambda: follow_ups(job) == ["completed"] and body.ready())
+            support.wait_for(lambda: cleanups(job) == ["completed"] and body.ready())
             self.assertIsInstance(app.AsyncResult(first.id).result, WorkerLostError)
             self.assertIn("5 workers were lost", str(app.AsyncResult(first.id).result))
             self.assertEqual(last.state, "FAILURE")
@@ -304,9 +304,9 @@ class Abandoned(unittest.TestCase):
             support.wait_for(lambda: app.AsyncResult(last.id).successful())
         self.assertEqual(app.AsyncResult(first.id).result, "done")
         self.assertEqual((count(first.id, "run"), count(first.id, "errback")), (1, 1))
-        self.assertEqual(follow_ups(job), ["completed"])
+        self.assertEqual(cleanups(job), ["completed"])
 
-    def test_stored_success_stays_and_stale_follow_up_does_nothing(self) -> None:
+    def test_stored_success_stays_and_stale_cleanup_does_nothing(self) -> None:
         queues = [new_queue() for _ in range(3)]
         succeeded, revoked, retried = (late.apply_async(queue=queue, link_error=errback.s()) for queue in queues)
 
@@ -318,12 +318,12 @@ class Abandoned(unittest.TestCase):
         client.cancel(client.submit(messages.REVOKED_KIND, name=revoked.id, delay="24h"))
 
         retried_job = abandon(queues[2], retried.id)
-        lost._submit_follow_up(retried_job)
+        lost._submit_cleanup(retried_job)
         client.retry(retried_job)
         invalid = client.submit(messages.kind_of(queues[2]), b'{"abandoned": 1')
 
         with worker(",".join(queues)):
-            support.wait_for(lambda: follow_ups(succeeded_job) == follow_ups(retried_job) == ["completed"])
+            support.wait_for(lambda: cleanups(succeeded_job) == cleanups(retried_job) == ["completed"])
             for task in revoked, retried:
                 self.assertEqual(client.wait(job_of(task.id), 60)["state"], "completed")
             self.assertIn("InvalidTaskError", client.wait(invalid, 60)["error"])

@@ -91,8 +91,8 @@ class Jobs(unittest.TestCase):
     def test_job_without_a_message_matches_no_id(self) -> None:
         gone = client.cancel(send(task_id="gone 1"))
         self.assertFalse(messages.is_job_of(gone, "gone 1", control._read_input))
-        follow_up = client.submit("celery.idle", {"abandoned": "1"}, name="failure of 1")
-        self.assertFalse(messages.is_job_of(follow_up, "failure", control._read_input))
+        cleanup = client.submit("celery.idle", {"abandoned": "1"}, name="failure of 1")
+        self.assertFalse(messages.is_job_of(cleanup, "failure", control._read_input))
 
     def test_long_task_name_is_cut(self) -> None:
         job = send("é" * 300, task_id="long", retries=12)
