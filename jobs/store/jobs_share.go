@@ -178,7 +178,9 @@ func (w *countWriter) checkShare(owner string, share int64, p purpose.Purpose) e
 
 	last := &o.lastRejection
 	if last.owner != owner || last.open != n || last.purpose != p {
-		last.owner, last.open, last.purpose = owner, n, p
+		last.owner = owner
+		last.open = n
+		last.purpose = p
 		last.rejection = shareError(owner, n, o.scheduleCounts()[owner], share).Retry(limitRetryAfter(p))
 	}
 	return last.rejection

@@ -31,11 +31,11 @@
 //	I8   A node's lseq rises with each change, in commit order, also across restarts.
 //	I9   The peer's rows and the cursor behind them are committed together.
 //	I10  After the first contact a pair works without gossip, and gossip alone confirms nothing.
-//	I11  Catching up costs what has changed, whatever the size of the store.
+//	I11  The cost of catching up follows the changed rows, not the size of the store.
 //	I12  The survivor can soon lease the open jobs of a dead node.
 //	I13  Mistaking a node for dead repeats at most one job for each worker.
-//	I14  A committed write is acknowledged as "both" or "local", or its error says that it was committed.
-//	I15  A reader of the results sees each one that is kept, even if it changes nodes, or is told to start over.
+//	I14  A committed write is acknowledged as "both" or "local", or its error reports that it was committed.
+//	I15  A reader of the results sees each one that is kept, even if it changes nodes, unless its cursor is reset.
 //	I16  Once a purge is on both nodes, neither has the job's values. Only a rollback brings them back, for a while.
 //	I17  A node never denies a job that its peer has, even if it cannot ask the peer.
 //	I18  A consumer gets each result at least once.
