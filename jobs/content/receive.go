@@ -60,6 +60,7 @@ func (f *Files) receive(ctx context.Context, r io.Reader, max int64, c claim) (*
 	if err != nil && err != io.EOF {
 		return nil, err
 	}
+
 	p, err := f.newPartialUpload()
 	if err != nil {
 		return nil, err
@@ -73,6 +74,7 @@ func (f *Files) receive(ctx context.Context, r io.Reader, max int64, c claim) (*
 	if h, ok := p.holdStored(sum); ok {
 		return h, nil
 	}
+
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("receive blob: %w", err)
 	}

@@ -80,6 +80,7 @@ func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, m
 		if !ok {
 			return n, readErr
 		}
+
 		if job == nil {
 			job = new(jobs.Job)
 			id, _ := s.TicketJob(ticket) // an invalid ticket is refused later, by Report
@@ -95,6 +96,7 @@ func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, m
 				return 0, err
 			}
 		}
+
 		if job.Owner != "" && job.Rank != jobs.Completed && have+read > share && read > freed {
 			return 0, errOutputReserve(job.Owner, have, share)
 		}

@@ -207,6 +207,7 @@ func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	if err != nil {
 		return err
 	}
+
 	var refused error
 	var toRelease []*content.Held // to release after the transaction
 	err = s.write(ctx, 1, func(w *writer) error {
@@ -224,6 +225,7 @@ func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 		}
 		return nil
 	})
+
 	if err != nil {
 		s.uploads.forget(owner, ownHold)
 	}

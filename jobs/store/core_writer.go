@@ -138,6 +138,7 @@ func newWriter(s *Store) *writer {
 	}
 	w.index = &indexWriter{db: w.db, tallies: w.tallies, kinds: w.kinds, rows: w.rows, tasks: w.tasks, jobs: w.jobs}
 	w.pulls = &pullWriter{db: w.db, jobs: w.jobs, opt: &s.opt, holds: &s.ResultQueue.holds}
+
 	w.caches = []txCache{
 		&s.clock, &s.ResultQueue.holds, &s.JobTable.owned, &s.JobTable.sizeTracker, w.intake, w.floor, w.tallies, w.kinds, w.counts, w.rows, w.peer, w.members, w.groups, w.tasks,
 		// w.parked must commit before w.refs, which consults the index of parked versions before it deletes a file.

@@ -17,6 +17,7 @@ func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcom
 	if full := s.disk.usage().Full; full != nil {
 		return s.outcomesWhenFull(ctx, batch, full)
 	}
+
 	out := make([]jobs.Outcome, len(batch))
 	var refused error
 	var over []int // indexes of the jobs beyond their owner's share
@@ -41,6 +42,7 @@ func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcom
 	if err != nil {
 		return nil, err
 	}
+
 	if refused != nil {
 		return s.outcomesWhenFull(ctx, batch, refused)
 	}

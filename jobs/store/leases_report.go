@@ -229,6 +229,7 @@ func (w *leaseWriter) complete(l *leasedJob, r *jobs.TaskReport) (jobs.Outcome, 
 	if !l.isCurrent() && l.task.WasRevoked() {
 		return jobs.Outcome{}, errLeaseEnded(l.job.ID, "a worker of the job was quarantined, so only the current lease counts")
 	}
+
 	c := r.Output.Content()
 	if err := w.refs.checkReserve(l.row, c); err != nil {
 		return jobs.Outcome{}, err
@@ -236,6 +237,7 @@ func (w *leaseWriter) complete(l *leasedJob, r *jobs.TaskReport) (jobs.Outcome, 
 	if err := w.saveReportedStderr(l.n, r); err != nil {
 		return jobs.Outcome{}, err
 	}
+
 	if l.isCurrent() {
 		timed, end := l.task.Revive().Timed(r.Timing, w.clock.now())
 		l.task.Task = timed.Complete(end, c, r.Type).WithUsage(r.Usage)
@@ -257,6 +259,7 @@ func (w *leaseWriter) complete(l *leasedJob, r *jobs.TaskReport) (jobs.Outcome, 
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
+
 	j := l.job
 	j.Attempts = uint32(l.task.Attempt)
 	if j, _ = j.Complete(c.Sum, w.rows.stamp()); l.task.Delivered {

@@ -29,6 +29,7 @@ func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff
 	if full := s.disk.usage().Full; full != nil {
 		return s.outcomesWhenFull(ctx, rows, full)
 	}
+
 	valid := make([]submission, 0, len(batch))
 	for i := range batch {
 		if out[i].Err == nil {
@@ -46,6 +47,7 @@ func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range batch {
 		// Only a new job is known to refer to its uploads. An existing job may have ended and dropped its references.
 		if out[i].Err != nil || out[i].Existed {
@@ -57,6 +59,7 @@ func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff
 			}
 		}
 	}
+
 	if len(batch) == 1 && out[0].Err != nil {
 		return nil, out[0].Err
 	}

@@ -31,11 +31,13 @@ func (q *Queue) LeasedHere(ctx context.Context, onlyIDs []jobs.ID, after jobs.ID
 		ids = slices.DeleteFunc(ids, func(id jobs.ID) bool { return q.table.IsOverdue(now, id) })
 	}
 	q.mu.Unlock()
+
 	programJobs, err := q.store.TaskTable.LeasedTasks(ctx, maxLeasedTasks)
 	if err != nil {
 		return peersync.LeasedPage{}, err
 	}
 	ids = append(ids, programJobs...)
+
 	isRequested := make(map[jobs.ID]bool, len(onlyIDs))
 	for _, id := range onlyIDs {
 		isRequested[id] = true
@@ -46,6 +48,7 @@ func (q *Queue) LeasedHere(ctx context.Context, onlyIDs []jobs.ID, after jobs.ID
 	if p.More {
 		ids = ids[:limit]
 	}
+
 	var page []jobs.Row
 	for _, id := range ids {
 		p.Until = id

@@ -25,6 +25,7 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 			st.Content.Bytes, st.Content.MaxBytes = used, largest
 		}
 	}
+
 	if len(counts) == 0 {
 		return nil
 	}
@@ -36,6 +37,7 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 	if err != nil {
 		return err
 	}
+
 	limited := sumByLimit(counts)
 	for _, c := range counts {
 		estimate := estimates[c.Kind]
@@ -54,6 +56,7 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 		}
 		st.Kinds = append(st.Kinds, k)
 	}
+
 	st.Forecast = forecastKinds(st.Forecast, st.Kinds, st)
 	st.Plain = forecastKinds(st.Plain, []api.KindStatus{mergeKinds(st.Kinds)}, st)
 	return nil

@@ -151,6 +151,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	if err != nil {
 		return api.Status{}, err
 	}
+
 	failed := c.Failed
 	for _, k := range r.store.JobTable.Kinds() {
 		failed += k.Failed
@@ -159,6 +160,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	if err != nil {
 		return api.Status{}, err
 	}
+
 	// Both nodes have all rows and each reports its own lease count, so a pair in sync shows
 	// the same figures at either node.
 	localOpen := max(c.Open-r.store.JobTable.CountsOf(peer.Node).Open, 0)
@@ -193,6 +195,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 		}
 	}
 	r.addReadiness(&st, cmp.Or(r.WriteError(), disk.Full))
+
 	st.Queued, st.Workers, st.LaneRate = st.Jobs, peer.Workers, laneRate(q.Workers)
 	for _, w := range q.Workers {
 		if w.Node != "" && w.Node == peer.Node {
@@ -205,12 +208,14 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	st.NoHashWorkerSince = trackSince(&r.noWorkerSince, lacksHashWorker(&st), st.Now)
 	st.Unconfined = r.unconfined()
 	st.FailingSchedules = r.failingSchedules()
+
 	var kinds []jobs.KindCount
 	if r.cfg.Kinds != nil {
 		if kinds, err = r.cfg.Kinds(ctx); err != nil {
 			return api.Status{}, err
 		}
 	}
+
 	o := r.forecastInput(now, &q, &st)
 	o.hasPrograms = len(r.store.JobTable.Kinds()) > 0
 	o.hasProgramWorkers = r.cfg.ProgramWorkers != nil && len(r.cfg.ProgramWorkers()) > 0
@@ -225,6 +230,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	if err := r.addOldestTask(ctx, &st); err != nil {
 		return api.Status{}, err
 	}
+
 	if st.ProgramConflicts, err = r.store.Registry.ProgramConflicts(ctx); err != nil {
 		return api.Status{}, err
 	}

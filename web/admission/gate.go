@@ -115,10 +115,12 @@ func (g *Gate) Guard(allowed auth.Role, traffic Traffic, h Handler) Handler {
 		}
 		return auth.WithAllRights(ctx)
 	}
+
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if !needsAuth && g.isUnlimited(remoteAddr(r)) {
 			return h(w, r.WithContext(unauthenticated(r.Context())))
 		}
+
 		addr := AddrOf(r)
 		now := time.Now()
 		a := &admission{Context: r.Context(), addr: addr, traffic: traffic}
@@ -131,6 +133,7 @@ func (g *Gate) Guard(allowed auth.Role, traffic Traffic, h Handler) Handler {
 			}
 			return h(w, r.WithContext(unauthenticated(a)))
 		}
+
 		c, why := auth.Authenticate(g.keeper, r)
 		a.caller, a.isAuthenticated = c, c.Role != auth.Anonymous
 		if c.Role != auth.Peer {
@@ -142,6 +145,7 @@ func (g *Gate) Guard(allowed auth.Role, traffic Traffic, h Handler) Handler {
 		if err := g.admit(a, now); err != nil {
 			return err
 		}
+
 		if c.Role&allowed == 0 {
 			if err := g.recordFailedAuth(a, r.Pattern, why, now); err != nil {
 				return err
@@ -158,6 +162,7 @@ func (g *Gate) Guard(allowed auth.Role, traffic Traffic, h Handler) Handler {
 			}
 			return jobs.Errorf(jobs.CodeForbidden, "%s may not call this route; it requires %s", c.Role, allowed)
 		}
+
 		ctx := auth.WithCaller(a, c, g.shared)
 		if c.Role == auth.Client && allowed == auth.LeaseHolders {
 			ctx = auth.WithServedKinds(ctx, g.keeper, r)

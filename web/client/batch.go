@@ -167,6 +167,7 @@ func (b *batchCall) readOutcomes(ctx context.Context, resp *http.Response, sent 
 		if err != nil {
 			return retryAnyRound, b.c.unreachableError(fmt.Errorf("batch response interrupted: %w", err))
 		}
+
 		var l api.BatchLine
 		err = json.Unmarshal(line, &l)
 		if e := l.Error; e != nil && jobs.Code(e.Code) == jobs.CodeAuth && b.c.refreshToken(b.token) {
@@ -181,6 +182,7 @@ func (b *batchCall) readOutcomes(ctx context.Context, resp *http.Response, sent 
 		if e := l.Error; e != nil && refusesHeaders(fromProblem(*e)) && b.w.omitHeaders() {
 			return retrySameNode, nil // resend this line and the rest, so that groups keep their order
 		}
+
 		s, err := toSubmitted(l)
 		if err != nil {
 			return noRetry, err

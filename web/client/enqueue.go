@@ -29,6 +29,7 @@ func (c *Client) Enqueue(ctx context.Context, data Data, iterations uint64, o En
 		}
 		key = k
 	}
+
 	r := request{header: http.Header{api.HeaderIdempotencyKey: {key}}, query: ackQuery(o.Ack), isFollowUp: followUpsOf(ctx).take(1)}
 	if o.Keep != 0 {
 		r.query.Set("checkpoints", strconv.Itoa(o.Keep))
@@ -41,6 +42,7 @@ func (c *Client) Enqueue(ctx context.Context, data Data, iterations uint64, o En
 		out, head, err := fetchJSONWithHeader[api.Job](ctx, c, r)
 		return parseEnqueued(out.ID, head, err)
 	}
+
 	r.method, r.path = http.MethodPut, "/enqueue"
 	r.query.Set("iterations", strconv.FormatUint(iterations, 10))
 	r.header.Set("Content-Type", "application/octet-stream")

@@ -86,6 +86,7 @@ func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, 
 			return nil, err
 		}
 	}
+
 	r := request{method: http.MethodPost, path: "/v1/jobs/batch", query: ackQuery(ack), isFollowUp: isFollowUp}
 	if ttl > 0 {
 		r.query.Set("lease", ttl.String())
@@ -98,6 +99,7 @@ func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, 
 		}
 		return nil
 	}
+
 	out := make([]Owned, len(batch))
 	areHeadersRefused := false
 	err := c.postLines(ctx, r, text, len(batch), func(i int, l api.BatchLine) error {
@@ -114,6 +116,7 @@ func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, 
 	if err != nil || !areHeadersRefused {
 		return out, err
 	}
+
 	var refused []Task
 	var indexes []int
 	for i, t := range batch {
