@@ -48,3 +48,30 @@ func BenchmarkFeed(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkTakeOver takes over node b's open jobs, 1,000 at a time, in a backlog so long that they are not cached.
+func BenchmarkTakeOver(b *testing.B) {
+	s := open(b, store.Options{})
+	pairWithB(b, s)
+	for range 33 { // fill the cache
+		mustEnqueue(b, s, storetest.HashJobs(b, 1024, 2))
+	}
+
+	for b.Loop() {
+		b.StopTimer()
+		rows := foreignRows(b, 1000, 9)
+		c := foreign(rows...)
+		c.From = s.Reading().Cursor
+		mustReceive(b, s, c)
+		ids := make([]jobs.ID, len(rows))
+		for i := range rows {
+			ids[i] = rows[i].Job.ID
+		}
+		b.StartTimer()
+
+		if taken, err := s.JobTable.TakeOverJobs(b.Context(), ids, "b"); err != nil || len(taken) != len(ids) {
+			b.Fatalf("took over %d of %d jobs: %v", len(taken), len(ids), err)
+		}
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/1000, "ns/job")
+}
