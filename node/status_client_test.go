@@ -28,8 +28,7 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 		"no capacity": {"InsufficientInstanceCapacity", "is limited to 0 workers by instance types that have run out. The fleet retries automatically; add to --types"},
 		"not allowed": {"UnauthorizedOperation", "Launches are paused: " + api.PausedForNow + "."},
 	} {
-		t.Run(name, func(t *testing.T) {
-			d := newLoopbackPair(t, false, func(a, b *Config) { a.Workers, b.Workers = 0, 0 })
+		runOnPair(t, name, false, func(t *testing.T, d *nodePair) {
 			cloud := newTestCloud(ec2test.Options{Fault: func(call ec2test.Call) *ec2test.Fault {
 				if call.Action != "RunInstances" {
 					return nil
