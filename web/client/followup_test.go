@@ -54,6 +54,16 @@ func (m *markRecorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// withoutProbes drops the probes that follow a slow request, so that they are not recorded and cause no resend.
+func withoutProbes(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/healthz" {
+			panic(http.ErrAbortHandler)
+		}
+		h(w, r)
+	}
+}
+
 // runInHandlerProcess runs each function as one attempt of a handler process.
 func runInHandlerProcess(t *testing.T, attempts ...func(context.Context)) {
 	fds := must(syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0))
@@ -119,9 +129,9 @@ func TestFollowUps_areTheFirstTenJobsOfAnAttempt(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var node markRecorder
-			server := httptest.NewServer(&node)
+			server := httptest.NewServer(withoutProbes(node.ServeHTTP))
 			defer server.Close()
-			busy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
+			busy := httptest.NewServer(withoutProbes(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
 			defer busy.Close()
 			c := &client.Client{URLs: []string{busy.URL, server.URL}} // the first request fails over
 			defer c.Close()
