@@ -275,9 +275,14 @@ func TestDisk_bothNodesNameTheDiskThatIsTooSmall(t *testing.T) {
 			fill(p)
 			p.b = p.start("b")
 			p.awaitAdvice("enlarge the disk of node b")
-			if out := p.command(p.a, "doctor"); strings.Contains(out, "keep both nodes running") {
-				t.Errorf("doctor advises waiting: %s", out)
-			}
+			// After a failed commit, b may store a few more rows. The advice pauses while it does.
+			harness.PollSlowly(t, time.Minute, "doctor advises a larger disk instead of waiting", func() string {
+				out := p.command(p.a, "doctor")
+				if strings.Contains(out, "keep both nodes running") || !strings.Contains(out, "enlarge the disk of node b") {
+					return "doctor prints: " + out
+				}
+				return ""
+			})
 			p.remount("size=96m", "b")
 			p.awaitHealthy()
 		})
