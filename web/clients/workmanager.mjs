@@ -4322,4 +4322,4 @@ function quotePattern([opening, closing]) {
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.14.0";
+export const VERSION = "0.15.0";
