@@ -28,7 +28,7 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "bbbdfcd0"
+const lastRelease = "edeed75c"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 // Migrating a million jobs needs about 90 MB of memory.
@@ -48,6 +48,9 @@ const releaseWithoutReferrals = "72d05dab"
 
 // releaseWithoutWaitForCopy is the last release in which a replacement may serve before the end of its copy.
 const releaseWithoutWaitForCopy = "89e06f09"
+
+// releaseWithoutOutputMargin is the last release in which new inputs may take all the room for outputs.
+const releaseWithoutOutputMargin = "bbbdfcd0"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -132,6 +135,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{releaseWithoutHold, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutReferrals, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutWaitForCopy, releaseFeatures, []string{"--keep-inputs"}},
+		{releaseWithoutOutputMargin, releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.commit, func(t *testing.T) {
 			t.Parallel()
