@@ -61,8 +61,8 @@ def block(self: Task) -> None:
 
 def revoke(task_ids: list[str], **options: Any) -> list[Any]:
     """Revoke tasks, and return the requests, except the polls, whose number depends on the machine."""
-    send = workmanager.Client._try_nodes
-    with mock.patch.object(workmanager.Client, "_try_nodes", autospec=True, side_effect=send) as spy:
+    send = workmanager._Transport.request
+    with mock.patch.object(workmanager._Transport, "request", autospec=True, side_effect=send) as spy:
         app.control.revoke(task_ids, **options)
     return [call.args[1] for call in spy.call_args_list if not call.args[1].path.startswith("/v1/actions/")]
 

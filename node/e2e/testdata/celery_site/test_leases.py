@@ -211,7 +211,8 @@ class Leaser(unittest.TestCase):
     def test_job_of_a_late_response_does_not_run_if_another_worker_has_it(self) -> None:
         kind, stop, slow_client = new_queue(), threading.Event(), workmanager.Client()
         taken = client.submit(kind, "taken")
-        try_nodes = slow_client._try_nodes
+        transport = slow_client._transport
+        try_nodes = transport.request
         later: list[workmanager.Job] = []
         inputs: list[bytes] = []
 
@@ -224,7 +225,7 @@ class Leaser(unittest.TestCase):
 
         consumer = Consumer(lambda job: inputs.append(job.input))
         leaser = private.Leaser(slow_client, consumer, [kind], 1, name="slow", stop=stop, lease=2)
-        with slow_client, mock.patch.object(slow_client, "_try_nodes", delay_first_lease), self.running(leaser, stop):
+        with slow_client, mock.patch.object(transport, "request", delay_first_lease), self.running(leaser, stop):
             client.wait(support.wait_for(lambda: later)[0], 60)
         self.assertEqual(inputs, [b"later"])
         self.assertEqual(client.get(taken)["worker"], "other")

@@ -127,11 +127,12 @@ class Silent(unittest.TestCase):
     def test_slow_node_keeps_its_request(self) -> None:
         for state, size in ("drops SYNs", 1), ("accepts", 1), ("reused", 1), ("reused", (1 << 20) - 1):
             with self.connected(state) as (relay, client), ThreadPoolExecutor() as pool:
-                first = client._preferred
+                transport = client._transport
+                first = transport.preferred
                 with (
                     mock.patch.object(workmanager, "_RESPONSE_TIMEOUT", 60),
                     mock.patch.object(workmanager, "_PROBE_GRACE", 60),
-                    mock.patch.object(client, "_probe_nodes", wraps=client._probe_nodes) as probe,
+                    mock.patch.object(transport, "_probe_nodes", wraps=transport._probe_nodes) as probe,
                 ):
                     data = os.urandom(size)
                     submitted = pool.submit(client.submit, self.kind, data)
@@ -139,19 +140,19 @@ class Silent(unittest.TestCase):
                     relay.start()
                     job = submitted.result()
 
-                self.assertIs(client._preferred, first)
+                self.assertIs(transport.preferred, first)
                 self.assertEqual(client._request("GET", f"/v1/jobs/{job['id']}/input"), data)
 
     def test_job_without_a_key_is_not_sent_twice(self) -> None:
         with self.connected("reused") as (relay, client), ThreadPoolExecutor() as pool:
-            first, second = client._nodes
+            first, second = client._transport._nodes
             with (
                 mock.patch.object(workmanager, "_RESPONSE_TIMEOUT", 60),
                 mock.patch.object(workmanager, "_PROBE_TIMEOUT", 60),
                 mock.patch.object(second, "request", wraps=second.request) as request,
             ):
                 submitted = pool.submit(client.submit, self.kind, group="a", unique=True)
-                support.wait_for(lambda: client._preferred is not first)
+                support.wait_for(lambda: client._transport.preferred is not first)
                 relay.start()
                 submitted.result()
 
@@ -168,7 +169,7 @@ class Silent(unittest.TestCase):
                 with (
                     mock.patch.object(workmanager, "_RESPONSE_TIMEOUT", 60),
                     mock.patch.object(workmanager, "_PROBE_TIMEOUT", 60),
-                    mock.patch.object(client._nodes[1], "request", side_effect=refuse) as request,
+                    mock.patch.object(client._transport._nodes[1], "request", side_effect=refuse) as request,
                 ):
                     job = client.submit(self.kind)
 

@@ -215,7 +215,7 @@ class StartTest(NodeTest):
     @contextlib.contextmanager
     def answering_starts(self, *statuses):
         """Make the node refuse the first starts, as an earlier release does, but with the given statuses."""
-        try_nodes, statuses = self.client._try_nodes, list(statuses)
+        try_nodes, statuses = self.client._transport.request, list(statuses)
 
         def intercept(request, **options):
             if statuses and b'"start"' in (request.body or b""):
@@ -228,7 +228,7 @@ class StartTest(NodeTest):
                 return replies
             return try_nodes(request, **options)
 
-        with mock.patch.object(self.client, "_try_nodes", intercept):
+        with mock.patch.object(self.client._transport, "request", intercept):
             yield
 
     def test_start_outlasts_a_failure_but_not_a_snooze(self):
@@ -400,7 +400,7 @@ class ModeTest(NodeTest):
         for run in self.run_in_thread, self.run_in_loop, self.run_in_handler_process:
             for function, others in (handler, 1), (bulk_handler, 5), (async_handler, 2):
                 with self.subTest(run.__name__ + function.__name__), workmanager.Client() as client:
-                    with counting_follow_ups(client._preferred) as counts:
+                    with counting_follow_ups(client._transport.preferred) as counts:
                         run(function, [{}, {}])
                         client.submit(kind)
                     self.assertEqual(counts, {"true": 20, None: 2 * others + 1})
@@ -694,7 +694,7 @@ class OutageTest(NodeTest):
         def intercept(node, method, path, *args):
             fault = self.faults.get(node.url[-1])
             if fault is None:
-                return exchange(self.client._nodes[0], method, path, *args)
+                return exchange(self.client._transport._nodes[0], method, path, *args)
             self.failed.append(path)
             if isinstance(fault, type):
                 raise fault
@@ -986,7 +986,7 @@ class ListTest(NodeTest):
         last = self.client.get(last)
         self.assertEqual((last["state"], last["attempts"]), ("cancelled", 0))
 
-    @mock.patch.object(workmanager.Client, "_try_nodes", side_effect=AssertionError)
+    @mock.patch.object(workmanager._Transport, "request", side_effect=AssertionError)
     def test_empty_or_invalid_list_sends_nothing(self, _):
         ids = [str(number) for number in range(10_001)]
         for client in self.client, workmanager.FakeClient():
@@ -1049,7 +1049,7 @@ class TLSTest(unittest.TestCase):
         with tempfile.NamedTemporaryFile() as file:
             Path(file.name).write_text(CERTIFICATE + other.replace("CERTIFICATE", "TRUSTED CERTIFICATE"))
             client = workmanager.Client("127.0.0.1:1", ca=file.name)
-        self.assertEqual(client._preferred._tls.cert_store_stats()["x509"], 2)
+        self.assertEqual(client._transport.preferred._tls.cert_store_stats()["x509"], 2)
 
     def test_node_without_tls_gives_a_hint(self):
         address = os.environ["WORKMANAGER_NODE"].removeprefix("http://")
@@ -1229,7 +1229,7 @@ class GatheringTest(NodeTest):
         """Yield the futures of calls that wait behind requests in flight. intercept may replace a response."""
         self.submit()
         self.paths = []
-        node = self.client._preferred
+        node = self.client._transport.preferred
         send = node.request
         gate = threading.Event()
         pid = os.getpid()
@@ -1388,7 +1388,7 @@ class GatheringTest(NodeTest):
 
     def test_call_does_not_wait_forever_for_suspended_leaders(self):
         with self.gathering([]), mock.patch.object(workmanager, "_MAX_GATHERING_WAIT", 0.01):
-            self.client._preferred = self.client._nodes[1]  # its requests are not held
+            self.client._transport.preferred = self.client._transport._nodes[1]  # its requests are not held
             self.assertEqual(self.submit()["state"], "queued")
 
     def test_forked_child_does_not_wait_for_its_parent(self):

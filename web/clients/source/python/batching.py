@@ -7,10 +7,9 @@ import contextvars
 import json
 import threading
 import time
-import weakref
 from collections import deque
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
+from typing import Any, Generic, Protocol, TypeVar, cast
 from urllib.parse import urlencode
 
 from .encoding import _encode, _given, _new_key, _option_text, _segment
@@ -18,10 +17,7 @@ from .errors import Error
 from .follow_ups import _FOLLOW_UP_HEADER, _take_follow_up
 from .models import Job, Submission
 from .options import _MAX_INTEGERS, _check_duration, _options_to_send
-from .transport import _RESPONSE_TIMEOUT, _decode_json, _Failure, _Node, _Request
-
-if TYPE_CHECKING:
-    from .client import Client
+from .transport import _RESPONSE_TIMEOUT, _decode_json, _Failure, _Node, _Request, _Transport
 
 # Times are in seconds.
 _SLOW_FAILURE = 1.0  # gathered submits do not repeat a failure that took this long
@@ -136,8 +132,8 @@ class _Submitter:
     When a request ends, the oldest waiting call leads the next, which takes the other waiting calls along.
     """
 
-    def __init__(self, client: Client) -> None:
-        self._client = weakref.proxy(client)  # a cycle would keep a dropped client's connections open
+    def __init__(self, transport: _Transport) -> None:
+        self._transport = transport
         self._threads: set[int] = set()  # those in try_once
         self._lock = threading.Lock()  # guards the fields below
         self._leaders: dict[_SubmitCall, list[_SubmitCall]] = {}  # with the calls that wait for each
@@ -165,7 +161,7 @@ class _Submitter:
             self._threads.discard(thread)
 
     def _appoint_leaders(self) -> None:
-        is_bounded = self._client._preferred.takes_batches is not False
+        is_bounded = self._transport.preferred.takes_batches is not False
         while self._waiting.items:
             if is_bounded and len(self._leaders) >= _SUBMITS_IN_FLIGHT:
                 return
@@ -183,11 +179,11 @@ class _Submitter:
             self._appoint_leaders()
 
     def _lead(self, leader: _SubmitCall) -> None:
-        node = self._client._preferred
+        node = self._transport.preferred
         with self._lock:
             batch = self._waiting.fill(leader) if leader.line and node.takes_batches else [leader]
             self._leaders[leader] = batch[1:]
-        reachability = self._client._reachability()
+        reachability = self._transport.reachability()
         epoch = reachability.epoch
         started = time.monotonic()
         if len(batch) > 1:
@@ -208,7 +204,7 @@ class _Submitter:
                 call.request.tried[node] = failure
 
     def _send_alone(self, node: _Node, call: _SubmitCall) -> _Failure | None:
-        result = self._client._try_node(node, call.request, _RESPONSE_TIMEOUT)
+        result = self._transport.send(node, call.request, _RESPONSE_TIMEOUT)
         if isinstance(result, _Failure):
             call.request.tried[node] = result
             return result
@@ -218,7 +214,7 @@ class _Submitter:
     def _send_batch(self, node: _Node, batch: list[_SubmitCall]) -> _Failure | None:
         request = _submit_request(batch)
         try:
-            result = self._client._try_node(node, request, _RESPONSE_TIMEOUT)
+            result = self._transport.send(node, request, _RESPONSE_TIMEOUT)
         except Error as error:
             if error.status == 413:
                 with self._lock:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Sequence
 
 from .batching import (
     _MAX_BATCH_LINES,
@@ -18,10 +17,7 @@ from .batching import (
 )
 from .errors import Error, SubmitFailed, Unavailable
 from .models import Job, Submission
-from .transport import _NODE_STATUSES, _TEMPORARY_STATUSES
-
-if TYPE_CHECKING:
-    from .client import Client
+from .transport import _NODE_STATUSES, _TEMPORARY_STATUSES, _Transport
 
 
 class _BulkCall(_SubmitCall):
@@ -37,8 +33,11 @@ class _BulkCall(_SubmitCall):
 class _BulkSubmit:
     """One call of submit_many."""
 
-    def __init__(self, client: Client, submissions: Iterable[Submission]) -> None:
-        self._client = client
+    def __init__(
+        self, transport: _Transport, finish: Callable[[_SubmitCall], Job], submissions: Iterable[Submission]
+    ) -> None:
+        self._transport = transport
+        self._finish = finish
         self._waiting: _LineQueue[_BulkCall] = _LineQueue()
         self._waiting.items.extend(itertools.starmap(_BulkCall, enumerate(submissions)))
         self._indexes = range(len(self._waiting.items))
@@ -48,14 +47,14 @@ class _BulkSubmit:
 
     def run(self) -> list[Job]:
         while self._waiting.items:
-            count = _count_batchable(self._waiting.items) if self._client._preferred.takes_batches else 1
+            count = _count_batchable(self._waiting.items) if self._transport.preferred.takes_batches else 1
             batch = self._waiting.fill(self._waiting.items.popleft(), count)
             self._sent.update(call.index for call in batch)
             try:
                 if len(batch) > 1:
                     self._send_batch(batch)
                 else:
-                    self._stored[batch[0].index] = self._client._finish_submit(batch[0])
+                    self._stored[batch[0].index] = self._finish(batch[0])
             except (Error, OSError, ValueError) as error:  # the last two for a token or key that cannot be sent
                 if not isinstance(error, Error) or not _is_refusal(error):
                     raise self._failure(error) from error
@@ -69,7 +68,7 @@ class _BulkSubmit:
         """Send a batch, and queue again the jobs that it neither stores nor refuses."""
         request = _submit_request(batch)
         try:
-            replies = self._client._try_nodes(request)
+            replies = self._transport.request(request)
         except Error as error:
             if error.status != 413:
                 raise
@@ -82,7 +81,7 @@ class _BulkSubmit:
             problem = _line_error(reply)
             if call.job:
                 call.request.has_stored_headers = request.has_stored_headers
-                self._stored[call.index] = self._client._finish_submit(call)
+                self._stored[call.index] = self._finish(call)
             elif problem and _is_refusal(problem) and problem.status != 413:  # a line has a lower limit than a job
                 self._refused[call.index] = problem
             else:

@@ -7,7 +7,6 @@ import contextvars
 import itertools
 import math
 import os
-import random
 import re
 import sys
 import threading
@@ -31,11 +30,10 @@ from .encoding import (
     _timestamp,
     _to_json,
 )
-from .errors import Error, JobFailed, Unavailable, _reject_empty_time, log
+from .errors import Error, JobFailed, _reject_empty_time, log
 from .execution import Handler, _call_in_thread, _handlers, _LoopRunner, _NewRunner, _ThreadRunner, _WorkerConfig
 from .follow_ups import _FOLLOW_UP_HEADER, _take_follow_up
 from .handler_process import _HandlerProcess
-from .hangs import _PROBE_GRACE, _PROBE_TIMEOUT, _Stall
 from .models import Action, Duration, Filter, Job, Schedule, Submission, _HeadersFunction, _is_due
 from .options import (
     _action_filter,
@@ -49,19 +47,13 @@ from .options import (
 )
 from .signals import _signals
 from .transport import (
-    _LARGE_BODY,
     _RESPONSE_TIMEOUT,
     _check_url,
-    _combine,
     _decode_json,
-    _Failure,
-    _Node,
-    _reachabilities,
-    _Reachability,
-    _read_text,
     _Request,
     _split_nodes,
     _tls_context,
+    _Transport,
     _trim,
 )
 from .worker import _Worker
@@ -115,17 +107,14 @@ class Client:
         tls = None
         if any(url.startswith("https:") for url in urls):
             tls = _tls_context(ca_file, None if ca else os.environ.get("WORKMANAGER_CA_DATA"))
-        self._nodes = [_Node(url, tls) for url in urls]
-        self._urls = frozenset(urls)
-        self._preferred = self._nodes[0]
-        self._token = _trim(os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token or "")
+        token = _trim(os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token or "")
+
+        self._transport = _Transport(urls, tls, token, retry_for)
+        self._urls = self._transport.urls  # for workmanager_django
         self._retry_for = retry_for
         self._header_source = _HeaderSource(headers)
         # By process ID, ack and is_follow_up. A forked child must not wait for its parent's requests or locks.
         self._submitters: dict[tuple[int, object, bool], _Submitter] = {}
-        for node in self._nodes:
-            if self._token and not node.is_private():
-                raise ValueError(f"{node.url}: a token is sent without TLS only to loopback; use https")
 
     def __enter__(self) -> Client:
         return self
@@ -136,8 +125,7 @@ class Client:
     def close(self) -> None:
         """Close idle connections."""
         self._submitters.clear()
-        for node in self._nodes:
-            node.close()
+        self._transport.close()
 
     def submit(
         self,
@@ -201,7 +189,8 @@ class Client:
         After a refusal or an outage, it sends no further request and raises SubmitFailed. The later jobs
         of the same request may be stored, but none that its group orders after a job that is not.
         """
-        return _BulkSubmit(self, (self._listed_submission(job, ack) for job in jobs)).run()
+        submissions = (self._listed_submission(job, ack) for job in jobs)
+        return _BulkSubmit(self._transport, self._finish_submit, submissions).run()
 
     def get(self, job: Job | str) -> Job:
         """Return the current state of a job, given the job or its ID."""
@@ -458,9 +447,9 @@ class Client:
     def _take_submission(self, submission: Submission) -> Job:
         deadline = time.monotonic() + self._retry_for
         call = _SubmitCall(submission)
-        if len(call.request.body) <= _MAX_GATHERED_INPUT and self._preferred.takes_batches is not False:
+        if len(call.request.body) <= _MAX_GATHERED_INPUT and self._transport.preferred.takes_batches is not False:
             key = os.getpid(), submission.options.get("ack"), call.is_follow_up
-            submitter = self._submitters.get(key) or self._submitters.setdefault(key, _Submitter(self))
+            submitter = self._submitters.get(key) or self._submitters.setdefault(key, _Submitter(self._transport))
             submitter.try_once(call)
         return self._finish_submit(call, deadline - time.monotonic())
 
@@ -599,73 +588,10 @@ class Client:
     def _try_nodes(
         self, request: _Request, *, timeout: float = _RESPONSE_TIMEOUT, retry_for: float | None = None
     ) -> Any:
-        """Send a request to each node in turn until one accepts it."""
-        if len(request.body) >= _LARGE_BODY:
-            timeout *= 3  # the node copies the body to its peer before it responds
-        deadline = time.monotonic() + (self._retry_for if retry_for is None else retry_for)
-        backoff = 0.1
-        reachability = self._reachability()
-        while True:
-            epoch = reachability.epoch
-            failures: list[_Failure] = []
-            first = self._nodes.index(self._preferred)
-            nodes = [*self._nodes[first:], *self._nodes[:first]]
-            while nodes:
-                node = nodes.pop(0)
-                result = request.tried.pop(node, None) or self._try_node(node, request, timeout)
-                if isinstance(result, _Failure):
-                    failures.append(result)
-                    if result.is_abandoned:  # the node may only be slow, and the others may refuse
-                        request.may_probe = False
-                        nodes.append(node)
-                    continue
-                reachability.record_success(epoch, node.url)
-                if failures and node is not self._preferred:
-                    reachability.record_switch(node.url, failures[0].error)
-                    self._preferred = node
-                return result
-            reachability.record_failures(epoch, failures)
-            error = _combine(failures)
-            delay = max(backoff * random.uniform(0.5, 1), *(failure.retry_after for failure in failures))
-            if not isinstance(error, Unavailable) or time.monotonic() + delay > deadline:
-                raise error
-            time.sleep(delay)
-            backoff = min(backoff * 2, 5)
-            timeout = min(timeout * 2, 60)  # the nodes may be slow rather than frozen
-
-    def _try_node(self, node: _Node, request: _Request, timeout: float) -> Any:
-        probe = partial(self._probe_nodes, node) if request.may_probe and len(self._nodes) > 1 else None
-        return node.request(request, self._authorization(), timeout, probe)
-
-    def _probe_nodes(self, node: _Node, stall: _Stall) -> None:
-        """Switch to another node if that responds, while the node of a stalled request does not."""
-        for other in self._nodes:
-            started = time.monotonic()
-            if other is not node and other.is_healthy(_PROBE_TIMEOUT):
-                break
-        else:
-            return
-
-        grace = _PROBE_GRACE + 2 * (time.monotonic() - started)
-        if not node.is_silent(grace) or stall.is_over:
-            return
-
-        if self._preferred is node:
-            self._reachability().record_switch(other.url, Unavailable(f"{node.url}: no response"))
-            self._preferred = other
-        stall.is_hung = True
-
-    def _reachability(self) -> _Reachability:
-        key = os.getpid(), self._urls
-        return _reachabilities.get(key) or _reachabilities.setdefault(key, _Reachability())
+        return self._transport.request(request, timeout=timeout, retry_for=retry_for)
 
     def _authorization(self) -> dict[str, str]:
-        token = self._token
-        if token.startswith("@"):
-            token = _trim(_read_text(token[1:]))
-        if re.search(r"[^ -~]", token):  # the error of http.client would show the token
-            raise ValueError("invalid token: it must be one line of printable ASCII")
-        return {"Authorization": "Bearer " + token} if token else {}
+        return self._transport.authorization()
 
 
 _SUBMIT_ARGUMENTS = frozenset(("kind", "data", *(Client.submit.__kwdefaults__ or ())))

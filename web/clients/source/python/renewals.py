@@ -20,7 +20,7 @@ class _Renewals:
     """Renews leases for lease seconds. It tries each node once, and then raises Error."""
 
     def __init__(self, client: Client, lease: float) -> None:
-        self._client = client
+        self._transport = client._transport
         self._lease = lease
         self._per_request = _MAX_RENEWALS
 
@@ -45,4 +45,4 @@ class _Renewals:
         parse = partial(_parse_object, expected_member)
         request = _Request("POST", path, {"lease": self._lease}, _to_json(body).encode(), headers, parse=parse)
         # A frozen node must leave time to renew at the other.
-        return self._client._try_nodes(request, timeout=min(self._lease / 4, _RESPONSE_TIMEOUT), retry_for=0)
+        return self._transport.request(request, timeout=min(self._lease / 4, _RESPONSE_TIMEOUT), retry_for=0)

@@ -1,4 +1,4 @@
-"""HTTP requests to a node: connections, TLS, reachability and the parsing of responses."""
+"""HTTP requests to the nodes: failover, connections, TLS, reachability and the parsing of responses."""
 
 from __future__ import annotations
 
@@ -9,18 +9,20 @@ import ipaddress
 import json
 import math
 import os
+import random
 import re
 import ssl
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, cast
 from urllib.parse import urlencode, urlsplit
 
 from .encoding import _duration, _given
 from .errors import Error, Unavailable, log
-from .hangs import _Abandoned, _is_timeout, _Probe, _Watch
+from .hangs import _PROBE_GRACE, _PROBE_TIMEOUT, _Abandoned, _is_timeout, _Probe, _Stall, _Watch
 
 # Times are in seconds.
 _RESPONSE_TIMEOUT = 5.0  # a node that is silent for this long, beyond a long poll, counts as frozen
@@ -169,6 +171,95 @@ def _check_url(address: str, default_scheme: str) -> str:
             return parts.geturl().rstrip("/")
     redacted = re.sub(r"(?s)^(\w+://)?.*@", r"\1***@", address)
     raise ValueError(f"invalid node URL {redacted!r}; example: https://10.0.0.1:5000")
+
+
+class _Transport:
+    """Sends requests to whichever node is available. Threads and forked processes may share it."""
+
+    def __init__(self, urls: list[str], tls: ssl.SSLContext | None, token: str, retry_for: float) -> None:
+        self._nodes = [_Node(url, tls) for url in urls]
+        self._token = token
+        self._retry_for = retry_for
+        self.urls = frozenset(urls)
+        self.preferred = self._nodes[0]  # the node that is tried first
+
+        for node in self._nodes:
+            if token and not node.is_private():
+                raise ValueError(f"{node.url}: a token is sent without TLS only to loopback; use https")
+
+    def close(self) -> None:
+        for node in self._nodes:
+            node.close()
+
+    def request(self, request: _Request, *, timeout: float = _RESPONSE_TIMEOUT, retry_for: float | None = None) -> Any:
+        """Send a request to each node in turn until one accepts it."""
+        if len(request.body) >= _LARGE_BODY:
+            timeout *= 3  # the node copies the body to its peer before it responds
+        deadline = time.monotonic() + (self._retry_for if retry_for is None else retry_for)
+        backoff = 0.1
+        reachability = self.reachability()
+        while True:
+            epoch = reachability.epoch
+            failures: list[_Failure] = []
+            first = self._nodes.index(self.preferred)
+            nodes = [*self._nodes[first:], *self._nodes[:first]]
+            while nodes:
+                node = nodes.pop(0)
+                result = request.tried.pop(node, None) or self.send(node, request, timeout)
+                if isinstance(result, _Failure):
+                    failures.append(result)
+                    if result.is_abandoned:  # the node may only be slow, and the others may refuse
+                        request.may_probe = False
+                        nodes.append(node)
+                    continue
+                reachability.record_success(epoch, node.url)
+                if failures and node is not self.preferred:
+                    reachability.record_switch(node.url, failures[0].error)
+                    self.preferred = node
+                return result
+            reachability.record_failures(epoch, failures)
+            error = _combine(failures)
+            delay = max(backoff * random.uniform(0.5, 1), *(failure.retry_after for failure in failures))
+            if not isinstance(error, Unavailable) or time.monotonic() + delay > deadline:
+                raise error
+            time.sleep(delay)
+            backoff = min(backoff * 2, 5)
+            timeout = min(timeout * 2, 60)  # the nodes may be slow rather than frozen
+
+    def send(self, node: _Node, request: _Request, timeout: float) -> Any:
+        """Try a request once, at one node."""
+        probe = partial(self._probe_nodes, node) if request.may_probe and len(self._nodes) > 1 else None
+        return node.request(request, self.authorization(), timeout, probe)
+
+    def _probe_nodes(self, node: _Node, stall: _Stall) -> None:
+        """Switch to another node if that responds, while the node of a stalled request does not."""
+        for other in self._nodes:
+            started = time.monotonic()
+            if other is not node and other.is_healthy(_PROBE_TIMEOUT):
+                break
+        else:
+            return
+
+        grace = _PROBE_GRACE + 2 * (time.monotonic() - started)
+        if not node.is_silent(grace) or stall.is_over:
+            return
+
+        if self.preferred is node:
+            self.reachability().record_switch(other.url, Unavailable(f"{node.url}: no response"))
+            self.preferred = other
+        stall.is_hung = True
+
+    def reachability(self) -> _Reachability:
+        key = os.getpid(), self.urls
+        return _reachabilities.get(key) or _reachabilities.setdefault(key, _Reachability())
+
+    def authorization(self) -> dict[str, str]:
+        token = self._token
+        if token.startswith("@"):
+            token = _trim(_read_text(token[1:]))
+        if re.search(r"[^ -~]", token):  # the error of http.client would show the token
+            raise ValueError("invalid token: it must be one line of printable ASCII")
+        return {"Authorization": "Bearer " + token} if token else {}
 
 
 class _Node:

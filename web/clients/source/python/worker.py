@@ -68,7 +68,7 @@ class _Worker:
         self.lease_headers: dict[str, str] = {}
         self.on_batch: Callable[[dict[str, Any]], None] = lambda batch: None  # gets each LeaseBatch
         self.on_rejected: Callable[[_Report], None] = lambda report: None  # gets an outcome that is not sent again
-        self._client = client
+        self._transport = client._transport
         self._config = config
         self._new_runner = new_runner
         self._renewal_interval = min(config.lease / 3, _MAX_RENEWAL_INTERVAL)
@@ -233,7 +233,7 @@ class _Worker:
 
     def _warn_retry(self, error: Error, action: str) -> None:
         if not isinstance(error, Unavailable):  # the client has logged that
-            self._client._reachability().warn_refusal(f"cannot {action}, retrying", error)
+            self._transport.reachability().warn_refusal(f"cannot {action}, retrying", error)
 
     def _lease_loop(self) -> None:
         config = self._config
@@ -255,7 +255,7 @@ class _Worker:
             request = _Request("POST", path, query, headers=self.lease_headers, wait=wait, parse=parse)
             asked_at = time.monotonic()
             try:
-                batch = self._client._try_nodes(request, retry_for=5)
+                batch = self._transport.request(request, retry_for=5)
             except Error as error:
                 if len(kinds) > 1 and error.code == "invalid":
                     rotation.start()
@@ -364,7 +364,7 @@ class _Worker:
         if len(lease.job.input) != lease.input_bytes:
             request = _Request("GET", f"/v1/leases/{lease.ticket}/input", parse=parse)
             try:
-                lease.job.input = self._client._try_nodes(request)
+                lease.job.input = self._transport.request(request)
             except Error as error:
                 if self._cancel(lease, f"cannot download the input: {error}"):
                     self._report(lease, back=True, retry_after="5s")
@@ -408,7 +408,7 @@ class _Worker:
         deadline = time.monotonic() + _MAX_OUTPUT_WAIT
         while True:
             try:
-                self._client._try_nodes(request, retry_for=math.inf)
+                self._transport.request(request, retry_for=math.inf)
                 return
             except Error as error:
                 if error.status != 507 or time.monotonic() > deadline or self._closed.is_set():
@@ -477,7 +477,7 @@ class _Worker:
         if not all(report.lease.is_started for report in batch):
             unstarted = ",".join("0" if report.lease.is_started else "1" for report in batch)
             request.headers = {**request.headers, "Workmanager-Unstarted": unstarted}
-        replies = self._client._try_nodes(request)
+        replies = self._transport.request(request)
         finished = []
         should_pause = False
         for report, reply in zip(batch, replies):
@@ -518,7 +518,7 @@ class _Worker:
         """Repeat or replace a report that a node has rejected. Report whether that is possible."""
         lease, outcome = report.lease, report.outcome
         if error.status in _TEMPORARY_STATUSES or error.status >= 500:
-            self._client._reachability().warn_refusal("cannot report a result, retrying", error)
+            self._transport.reachability().warn_refusal("cannot report a result, retrying", error)
             self._report(lease, **outcome)
         elif error.status in (413, 422) and ("output" in outcome or outcome.get("retry_after")):
             self._fail(lease, {"error": f"the result was rejected: {error}", "final": "output" in outcome})

@@ -246,7 +246,7 @@ class OutageTests(QueueTestCase):
 
     def test_slow_callback_uses_none_of_retry_for(self):
         send = workmanager._Node.request
-        (live,) = self.node._nodes
+        (live,) = self.node._transport._nodes
 
         def recover():
             self.sleep(60)
