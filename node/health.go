@@ -13,8 +13,8 @@ const (
 	// maxStepGap is how long the queue's loop may go without a step. The loop steps ten times a second,
 	// but waits for the disk during writes.
 	maxStepGap = 45 * time.Second
-	// maxCommitTime is how long one commit may wait for the disk.
-	maxCommitTime = time.Minute
+	// maxWriteTime is how long one commit or checkpoint may wait for the disk.
+	maxWriteTime = time.Minute
 	// notifyInterval is how often the node sends a status to the service manager.
 	notifyInterval = 5 * time.Second
 	// timeoutExtension is how much more time a starting node requests from the service manager. The last
@@ -23,7 +23,7 @@ const (
 )
 
 // checkAlive returns an error naming any hung component. So that it does not hang too, it takes no lock that those
-// components use, except the one that guards the store's timing of commits.
+// components use, except the one that guards the store's timing of its writer.
 func (n *Node) checkAlive() error {
 	if err := n.store.Err(); err != nil {
 		return fmt.Errorf("the database has failed: %w", err)
@@ -33,8 +33,8 @@ func (n *Node) checkAlive() error {
 			return fmt.Errorf("the queue loop has not run for %s", d.Round(time.Second))
 		}
 	}
-	if d := n.store.Commits().Running; d > maxCommitTime {
-		return fmt.Errorf("a commit has been waiting for the disk for %s", d.Round(time.Second))
+	if d := n.store.BusyFor(); d > maxWriteTime {
+		return fmt.Errorf("a commit or checkpoint has been waiting for the disk for %s", d.Round(time.Second))
 	}
 	return nil
 }

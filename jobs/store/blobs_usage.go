@@ -50,10 +50,10 @@ func (s *Blobs) countUsage(ctx context.Context) error {
 		if err := ctxtime.Sleep(ctx, max(rest, time.Millisecond)); err != nil {
 			return err
 		}
-		s.mu.Lock()
+		s.lockWriter()
 		began := time.Now()
 		err := s.w.refs.countPage(context.WithoutCancel(ctx)) // never interrupt the writer's connection
-		s.mu.Unlock()
+		s.unlockWriter()
 		if err != nil {
 			return s.readError("read the blob usage of clients", err)
 		}

@@ -20,31 +20,20 @@ type Commits struct {
 	Sum         time.Duration
 	Bounds      []time.Duration
 	AtMost      []int64 // how many took no longer than each of Bounds
-	// Running is how long the current transaction has taken so far, or 0 if there is none.
-	Running time.Duration
 }
 
 // timing measures transactions. It is safe for concurrent use.
 type timing struct {
 	mu    sync.Mutex // guards the rest
-	since time.Time  // when the current transaction began; zero if there is none
 	count int64
 	rows  int64
 	sum   time.Duration
 	in    []int64 // counts per bucket of commitBounds, plus a last one for longer transactions
 }
 
-func (t *timing) begin() {
+func (t *timing) record(took time.Duration, rows int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.since = time.Now()
-}
-
-func (t *timing) end(rows int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	took := time.Since(t.since)
-	t.since = time.Time{}
 	if t.in == nil {
 		t.in = make([]int64, len(commitBounds)+1)
 	}
@@ -61,9 +50,6 @@ func (s *core) Commits() Commits {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := Commits{Count: t.count, Rows: t.rows, Sum: t.sum, Bounds: slices.Clone(commitBounds), AtMost: make([]int64, len(commitBounds))}
-	if !t.since.IsZero() {
-		c.Running = time.Since(t.since)
-	}
 	n := int64(0)
 	for i := range c.AtMost {
 		if t.in != nil {

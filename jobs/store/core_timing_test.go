@@ -15,11 +15,15 @@ func TestCommits(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if c := s.Commits(); c.Count != 0 || c.Running != 0 || len(c.AtMost) != len(c.Bounds) {
+	if c := s.Commits(); c.Count != 0 || s.BusyFor() != 0 || len(c.AtMost) != len(c.Bounds) {
 		t.Errorf("of a fresh store: %+v", c)
 	}
 	var during Commits
-	s.opt.OnStamp = func([]jobs.Changed) { time.Sleep(time.Millisecond); during = s.Commits() }
+	var busyFor time.Duration
+	s.opt.OnStamp = func([]jobs.Changed) {
+		time.Sleep(time.Millisecond)
+		during, busyFor = s.Commits(), s.BusyFor()
+	}
 	begin := time.Now()
 	for i := range 3 {
 		batch := make([]jobs.Job, 4)
@@ -31,10 +35,10 @@ func TestCommits(t *testing.T) {
 		}
 	}
 	took, c := time.Since(begin), s.Commits()
-	if c.Count != 3 || c.Rows != 12 || c.Sum < 3*time.Millisecond || c.Sum > took || c.Running != 0 {
+	if c.Count != 3 || c.Rows != 12 || c.Sum < 3*time.Millisecond || c.Sum > took || s.BusyFor() != 0 {
 		t.Errorf("of 3 commits of 4 rows: %+v, in %v", c, took)
 	}
-	if during.Running < time.Millisecond || during.Count != 2 {
+	if busyFor < time.Millisecond || during.Count != 2 {
 		t.Errorf("in the middle of the third: %+v", during)
 	}
 	for i, n := range c.AtMost {

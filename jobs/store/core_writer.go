@@ -187,8 +187,8 @@ func (s *core) truncationRetry() <-chan time.Time {
 	if !s.disk.isWALHeld.Load() {
 		return nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.lockWriter()
+	defer s.unlockWriter()
 	if !s.w.wal.crowdsReserve() {
 		return nil
 	}
@@ -250,7 +250,7 @@ func (s *core) WriteError() error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	if s.outages.isStuck() {
+	if s.BusyFor() >= stuckThreshold {
 		return errStuck
 	}
 	return s.location.check()
@@ -328,10 +328,8 @@ var errStopping = jobs.Errorf(jobs.CodeStopping, "this node is stopping: use the
 // commitBatch commits the ops in a single transaction and sends each its result. A failing op rolls back the
 // transaction; the ops are then retried singly, so that the others can succeed.
 func (s *core) commitBatch(batch []*op) {
-	s.outages.beginBatch() // called before locking, because maintenance may hold the lock for a long time
-	defer s.outages.endBatch()
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.lockWriter()
+	defer s.unlockWriter()
 	err := cmp.Or(s.Err(), s.location.check())
 	if err == nil {
 		err = s.w.transact(batch)
@@ -362,8 +360,8 @@ func (w *writer) transact(batch []*op) error {
 		return err
 	}
 	ctx := context.Background()
-	w.s.timing.begin()
-	defer func() { w.s.timing.end(len(w.rows.changed)) }()
+	began := time.Now()
+	defer func() { w.s.timing.record(time.Since(began), len(w.rows.changed)) }()
 	if err := w.run(ctx, batch); err != nil {
 		return w.rollback(ctx, err)
 	}

@@ -21,25 +21,36 @@ const (
 // against a lease. It is safe for concurrent use.
 type outages struct {
 	mu        sync.Mutex    // guards the rest
-	busySince time.Time     // when the writer took its current batch; zero if it is idle
+	busySince time.Time     // when the writer was locked; zero if it is idle
 	lost      time.Duration // total outage since the last TakeOutage
 }
 
-func (o *outages) beginBatch() {
+// lockWriter locks mu for work that may wait for the disk, such as a batch or a checkpoint, and times that work.
+func (s *core) lockWriter() {
+	s.mu.Lock()
+	s.outages.begin()
+}
+
+func (s *core) unlockWriter() {
+	s.outages.end()
+	s.mu.Unlock()
+}
+
+func (o *outages) begin() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.busySince = time.Now()
 }
 
-// endBatch counts only the time beyond stallThreshold, so leases still expire if every commit is slow.
-func (o *outages) endBatch() {
+// end counts only the time beyond stallThreshold, so leases still expire if every commit is slow.
+func (o *outages) end() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.lost = min(o.lost+o.stalledFor(), UnboundedOutage)
 	o.busySince = time.Time{}
 }
 
-// stalledFor returns how long the current batch has been overdue. o.mu is held.
+// stalledFor returns how long the writer has been overdue. o.mu is held.
 func (o *outages) stalledFor() time.Duration {
 	if o.busySince.IsZero() {
 		return 0
@@ -47,15 +58,18 @@ func (o *outages) stalledFor() time.Duration {
 	return max(time.Since(o.busySince)-stallThreshold, 0)
 }
 
-// isStuck reports whether the writer has been on its current batch for stuckThreshold.
-func (o *outages) isStuck() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return !o.busySince.IsZero() && time.Since(o.busySince) >= stuckThreshold
+// BusyFor returns how long the writer has been on its current batch, checkpoint or compaction, or 0 if it is idle.
+func (s *core) BusyFor() time.Duration {
+	s.outages.mu.Lock()
+	defer s.outages.mu.Unlock()
+	if s.outages.busySince.IsZero() {
+		return 0
+	}
+	return time.Since(s.outages.busySince)
 }
 
 // observe takes the error of a write that renews or expires leases. A full disk, a moved database or an SQLite error
-// counts as an unbounded outage. errStuck does not, since endBatch measures that outage. The errors of other writes are
+// counts as an unbounded outage. errStuck does not, since end measures that outage. The errors of other writes are
 // not observed: a large write may fail for ever while renewals succeed.
 func (o *outages) observe(err error) {
 	if jobs.CodeOf(err) != jobs.CodeDiskFull && !errors.Is(err, errMoved) && sqliteCode(err) == 0 {
@@ -83,9 +97,5 @@ func (s *Leases) TakeOutage() time.Duration {
 	return lost
 }
 
-// IsStalled reports whether the writer is overdue with its current batch, so that all writes wait.
-func (s *core) IsStalled() bool {
-	s.outages.mu.Lock()
-	defer s.outages.mu.Unlock()
-	return s.outages.stalledFor() > 0
-}
+// IsStalled reports whether the writer is overdue, so that all writes wait.
+func (s *core) IsStalled() bool { return s.BusyFor() > stallThreshold }

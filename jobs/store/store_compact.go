@@ -36,8 +36,8 @@ func (s *core) Compact(ctx context.Context) error {
 	}
 	s.scrubbing.Lock() // pages must not move during a scan
 	defer s.scrubbing.Unlock()
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.lockWriter()
+	defer s.unlockWriter()
 	s.w.wal.truncate(ctx)
 	if !s.isWritable() || s.location.check() != nil {
 		return s.Err()
@@ -119,7 +119,7 @@ func (s *core) vacuumPages(ctx context.Context, n int) (time.Duration, error) {
 
 // truncateWAL tries to truncate the WAL, and reports whether a reader prevented that.
 func (s *core) truncateWAL(ctx context.Context) (isHeld bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.lockWriter()
+	defer s.unlockWriter()
 	return s.w.wal.truncate(ctx)
 }
