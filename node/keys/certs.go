@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -64,9 +65,10 @@ func (k *Keys) loadTLS() error {
 	var paths [][]*x509.Certificate
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		opts.KeyUsages = []x509.ExtKeyUsage{usage}
-		if paths, err = leaf.Verify(opts); err != nil {
-			return fmt.Errorf("%s cannot be verified with %s (renew it with 'workmanager init --renew'; one from your own authority "+
-				"must allow server and client authentication, and be followed by its intermediates): %w", files.cert(), files.ca(), err)
+		if paths, err = Verify(leaf, opts); err != nil {
+			const renew = "renew it with 'workmanager init --renew'; one from your own authority " +
+				"must allow server and client authentication, and be followed by its intermediates"
+			return fmt.Errorf("%s cannot be verified with %s (%s): %w", files.cert(), files.ca(), Advice(err, renew), err)
 		}
 	}
 	if was := k.tls.Load(); was != nil && was.cert.Leaf.Subject.CommonName != leaf.Subject.CommonName {
@@ -74,6 +76,45 @@ func (k *Keys) loadTLS() error {
 	}
 	k.tls.Store(&identity{cert: cert, roots: roots, expiry: ExpiryOf(paths)})
 	return nil
+}
+
+// RenewCAAdvice is the remedy for an authority that expires.
+const RenewCAAdvice = "create new keys with 'workmanager init' and restart both nodes with them"
+
+var (
+	errCAExpired   = errors.New("the CA certificate has expired")
+	errNotYetValid = errors.New("a certificate is not yet valid")
+)
+
+// Verify is leaf.Verify, with an error that Advice can interpret. opts.CurrentTime must be set.
+func Verify(leaf *x509.Certificate, opts x509.VerifyOptions) ([][]*x509.Certificate, error) {
+	paths, err := leaf.Verify(opts)
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
+	if !ok || invalid.Reason != x509.Expired {
+		return paths, err
+	}
+	now := opts.CurrentTime
+	if now.Before(invalid.Cert.NotBefore) {
+		return nil, fmt.Errorf("%w: %w", errNotYetValid, err)
+	}
+
+	// A node's certificate expires with its CA at the latest, and x509 then reports only the node's.
+	opts.CurrentTime = invalid.Cert.NotAfter
+	if former, _ := leaf.Verify(opts); former != nil && now.After(ExpiryOf(former).CA) {
+		return nil, fmt.Errorf("%w: %w", errCAExpired, err)
+	}
+	return nil, err
+}
+
+// Advice returns the remedy for an error of Verify or Check: renew, unless a renewal would not help.
+func Advice(err error, renew string) string {
+	switch {
+	case errors.Is(err, errCAExpired):
+		return RenewCAAdvice
+	case errors.Is(err, errNotYetValid):
+		return "check the clocks of this machine and of the one that issued the certificate"
+	}
+	return renew
 }
 
 // ExpiryOf returns the expiry of the verified path that lasts longest. Expiry.Node is the earliest expiry of the

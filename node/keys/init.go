@@ -248,6 +248,10 @@ func renewedHosts(file string, given []string) ([]string, error) {
 
 // nodeCert makes a node's certificate, for both ends of a connection, and its key.
 func nodeCert(n Host, ca *x509.Certificate, caKey crypto.Signer, ttl time.Duration, now time.Time) (certPEM, key []byte, err error) {
+	if now.After(ca.NotAfter) {
+		return nil, nil, fmt.Errorf("%w: %s", errCAExpired, RenewCAAdvice)
+	}
+
 	priv, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err

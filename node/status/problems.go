@@ -27,8 +27,10 @@ const (
 	shownQuarantines = 5
 
 	RenewAPIAdvice = "replace the files of --api-cert and --api-key"
-	RenewCAAdvice  = "create new keys with 'workmanager init' and restart both nodes with them"
 	SpotAdvice     = "check the account's policies, Spot quota and service-linked role for Spot, or remove --spot at both nodes"
+
+	// storageAdvice is for a node that cannot store although it has room.
+	storageAdvice = "check that the node's disk responds, and that its database and blobs are in place and writable; its log has the details"
 )
 
 // Problem is a condition that needs an operator's attention. Its texts are clauses; see Sentence.
@@ -100,7 +102,7 @@ func (l *problemList) add(code, advice, format string, args ...any) *Problem {
 func (l *problemList) checkStorage(s *api.Status) {
 	w := s.SpaceWarning
 	if !s.Writable {
-		p := l.add("read_only", "free disk space on the node, or raise --max-store-bytes; if neither is full, read the node's log", "new jobs are refused: %s", s.WriteProblem)
+		p := l.add("read_only", storageAdvice, "new jobs are refused: %s", s.WriteProblem)
 		switch {
 		case strings.HasSuffix(s.Peer.Refused, s.WriteProblem): // the cause is a duplicate node name
 			p.Advice = "stop one of the two nodes with this name, then restart this node if you kept it"
@@ -113,6 +115,8 @@ func (l *problemList) checkStorage(s *api.Status) {
 			p.Advice = w.Advice
 			p.Brief = p.Text + " (" + w.Advice + ")"
 			w = nil
+		case LacksRoom(s):
+			p.Advice = "free disk space on the node, or raise --max-store-bytes"
 		}
 	}
 
@@ -121,7 +125,11 @@ func (l *problemList) checkStorage(s *api.Status) {
 		p.Brief += ": " + p.Advice
 	}
 	if w != nil {
-		l.add("space", w.Advice, "space is running out: %s", w.Problem).Brief = w.Problem + " (" + w.Advice + ")"
+		p := l.add("space", w.Advice, "space is running out: %s", w.Problem)
+		p.Brief = w.Problem + " (" + w.Advice + ")"
+		if isReplicaWarning(w) { // its cause need not be a lack of space
+			p.Text = w.Problem
+		}
 	}
 }
 
@@ -217,6 +225,10 @@ func syncAdvice(s *api.Status) string {
 	switch {
 	case s.Peer.Refused != "":
 		return "both nodes need the same --cluster and keys, but different names and data directories"
+	case s.Peer.Alive && !s.Writable && !LacksRoom(s):
+		return storageAdvice
+	case isReplicaWarning(s.SpaceWarning):
+		return s.SpaceWarning.Advice
 	case s.Peer.Session == "down":
 		return "is the other node running? Are its API port (TCP) and gossip port (TCP and UDP) reachable from here?"
 	case s.Peer.Session == "connected":
@@ -225,6 +237,14 @@ func syncAdvice(s *api.Status) string {
 		return "a node needs room to catch up: " + s.SpaceWarning.Advice
 	}
 	return "keep both nodes running until they are in sync; 'workmanager status --watch' shows the progress"
+}
+
+// RenewAdvice returns renew, unless the authority expires soon. A renewed certificate would expire with it.
+func RenewAdvice(caDaysLeft int, renew string) string {
+	if caDaysLeft < WarnDays {
+		return keys.RenewCAAdvice
+	}
+	return renew
 }
 
 func (l *problemList) checkCertificates(s *api.Status) {
@@ -238,8 +258,8 @@ func (l *problemList) checkCertificates(s *api.Status) {
 		days               int
 	}
 	all := []certificate{
-		{"authority", "certificate authority of the pair", RenewCAAdvice, c.CAExpiresAt, c.CADaysLeft},
-		{"certificate", "certificate of " + s.Node, "renew it with 'workmanager init --renew'", c.ExpiresAt, c.DaysLeft},
+		{"authority", "certificate authority of the pair", keys.RenewCAAdvice, c.CAExpiresAt, c.CADaysLeft},
+		{"certificate", "certificate of " + s.Node, RenewAdvice(c.CADaysLeft, "renew it with 'workmanager init --renew'"), c.ExpiresAt, c.DaysLeft},
 	}
 	if days := keys.DaysLeft(c.APIExpiresAt, s.Now); !c.APIExpiresAt.IsZero() && days < keys.APIWarnDays {
 		all = append(all, certificate{"api_certificate", "API certificate of " + s.Node, RenewAPIAdvice, c.APIExpiresAt, days})

@@ -25,7 +25,14 @@ func inputStop(limit int64) int64 { return limit - purpose.NewJob.Margin(limit) 
 const (
 	diskNearlyFull     = "the disk is nearly full"
 	otherFilesFillDisk = "other files fill the disk"
+
+	cannotStoreReplicas = " cannot store replicated jobs, so none is deleted, and waiting does not help"
 )
+
+// LacksRoom reports whether a node refuses jobs because its disk or its database is full. The status has no code for that.
+func LacksRoom(s *api.Status) bool {
+	return strings.Contains(s.WriteProblem, "the disk is full") || strings.Contains(s.WriteProblem, "the database has reached its limit")
+}
 
 // repeatsFullDisk reports whether the warning about space and the refusal of jobs both mean that this node's disk is
 // full. It matches their texts, because a status of 0.11.0 has a code for neither.
@@ -81,16 +88,34 @@ func (r *Reader) checkReplicaSpace(st *api.Status) *api.SpaceWarning {
 	if r.store.JobTable.Disk().Short || jobs.CodeOf(r.WriteError()) == jobs.CodeDiskFull {
 		nodes = append(nodes, "node "+st.Node)
 	}
-	if r.pair.Peer().Load.Storage == wire.StorageFails { // its disk may also be broken
-		nodes = append(nodes, PeerName(&st.Peer))
+	if r.pair.Peer().Load.Storage == wire.StorageFails {
+		peer := PeerName(&st.Peer)
+		if nodes == nil && r.hasPeerRoom() {
+			return &api.SpaceWarning{Problem: peer + cannotStoreReplicas, Advice: "'workmanager status' at " + peer + " shows the cause"}
+		}
+		nodes = append(nodes, peer)
 	}
 	if nodes == nil {
 		return nil
 	}
 	return &api.SpaceWarning{
-		Problem: strings.Join(nodes, " and ") + " cannot store replicated jobs, so none is deleted, and waiting does not help",
+		Problem: strings.Join(nodes, " and ") + cannotStoreReplicas,
 		Advice:  "enlarge the disk of " + strings.Join(nodes, " and of ") + ", or move backups and other files off it; if it is not full, read that node's log",
 	}
+}
+
+// isReplicaWarning reports whether w, which may be nil, comes from checkReplicaSpace.
+func isReplicaWarning(w *api.SpaceWarning) bool {
+	return w != nil && strings.HasSuffix(w.Problem, cannotStoreReplicas)
+}
+
+// hasPeerRoom reports whether the peer had free space at its last report, however old. A stalled peer sends none.
+func (r *Reader) hasPeerRoom() bool {
+	if r.cfg.PeerRoom == nil {
+		return false
+	}
+	left, _ := r.cfg.PeerRoom()
+	return left > 0
 }
 
 // checkBlobSpace returns a warning if a limit on inputs and outputs refuses jobs, or is about to. It names no client,

@@ -143,12 +143,15 @@ func (d *doctor) checkKeys() {
 	}
 	expiry, err := keys.Check(keys.Files{Dir: d.Keys}, time.Now())
 	if err != nil {
-		d.add("certificate", Fail, "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy the directory to the node; no restart is needed", "%v", err)
+		const renew = "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy the directory to the node; no restart is needed"
+		d.add("certificate", Fail, keys.Advice(err, renew), "%v", err)
 		return
 	}
-	d.checkExpiry("certificate", "the certificate in "+d.Keys, expiry.Node, "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node")
-	d.checkExpiry("authority", "the CA certificate in "+d.Keys, expiry.CA, status.RenewCAAdvice)
+	d.checkExpiry("certificate", "the certificate in "+d.Keys, expiry.Node, status.RenewAdvice(keys.DaysLeft(expiry.CA, time.Now()), renewFix))
+	d.checkExpiry("authority", "the CA certificate in "+d.Keys, expiry.CA, keys.RenewCAAdvice)
 }
+
+const renewFix = "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node"
 
 func isReadOnlyMount(dir string) bool { return unix.Access(dir, unix.W_OK) == unix.EROFS }
 

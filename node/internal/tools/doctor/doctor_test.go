@@ -14,7 +14,10 @@ import (
 	"time"
 
 	"workmanager/ec2"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/keys"
+	"workmanager/node/status"
 	"workmanager/web/api"
 )
 
@@ -100,8 +103,10 @@ func TestCheckNodes_skipsGossipWithoutKey(t *testing.T) {
 
 func TestCheckStatus_fixDependsOnWriteProblem(t *testing.T) {
 	for name, tc := range map[string]struct{ why, refused, next string }{
-		"disk":               {"1 MiB left on the disk", "", "free disk space"},
-		"disk_of_a_stranger": {"1 MiB left on the disk", "cluster: the nodes are of two pairs", "free disk space"},
+		"disk":               {"the disk is full: 1 MiB are free", "", "free disk space"},
+		"limit":              {"the database has reached its limit", "", "free disk space"},
+		"blobs":              {"open content/tmp: permission denied", "", "check that the node's disk responds"},
+		"disk_of_a_stranger": {"the disk is full: 1 MiB are free", "cluster: the nodes are of two pairs", "free disk space"},
 		"twin":               {"another node named b runs at h:1", "twin: another node named b runs at h:1", "stop one of the two"},
 	} {
 		d := &doctor{}
@@ -109,6 +114,28 @@ func TestCheckStatus_fixDependsOnWriteProblem(t *testing.T) {
 		if got := d.findings[0]; got.Check != "database" || got.State != Fail || !strings.HasPrefix(got.Next, tc.next) {
 			t.Errorf("%s: %+v, want the fix %q", name, got, tc.next)
 		}
+	}
+}
+
+func TestCheckKeys_advisesNewKeysIfTheCAExpiresSoon(t *testing.T) {
+	dir, now := filepath.Join(t.TempDir(), "keys"), time.Now()
+	createdAt := now.Add(-keys.CATTL).AddDate(0, 0, 10)
+	jobstest.Must(keys.Init(dir, []keys.Host{{Node: "a"}, {Node: "b"}}, keys.NodeTTL, createdAt, func(keys.Made) string { return "" }))
+	jobstest.Must(keys.Renew(dir, nil, keys.NodeTTL, now))
+
+	d := newDoctor(Config{Keys: filepath.Join(dir, "a")})
+	d.checkKeys()
+	var advice []string
+	for _, f := range d.findings[1:] {
+		advice = append(advice, f.Next)
+	}
+	s := api.Status{Writable: true, Peer: api.PeerStatus{Session: api.SessionNone}, Certificate: &api.CertificateStatus{DaysLeft: 9, CADaysLeft: 9}}
+	for _, p := range status.Problems(&s, status.DefaultThresholds) {
+		advice = append(advice, p.Advice)
+	}
+
+	if len(slices.Compact(advice)) != 1 || !strings.HasPrefix(advice[0], "create new keys") {
+		t.Errorf("the advice is %q, want only new keys", advice)
 	}
 }
 

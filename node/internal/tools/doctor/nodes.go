@@ -218,12 +218,12 @@ func (d *doctor) checkAPI(ctx context.Context, u, host string, secure bool) bool
 			return false
 		}
 	}
-	renew := "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node"
+	renew := renewFix
 	isNode := keys.IsNodeCertificate(leaf)
 	if !isNode {
 		renew = "renew the certificate of the proxy, or " + status.RenewAPIAdvice
 	}
-	paths, err := leaf.Verify(opt)
+	paths, err := keys.Verify(leaf, opt)
 	if err != nil {
 		fix := renew
 		var unknown x509.UnknownAuthorityError
@@ -237,11 +237,18 @@ func (d *doctor) checkAPI(ctx context.Context, u, host string, secure bool) bool
 			fix = "use a name that the certificate lists"
 		case errors.As(err, &name):
 			fix = "use a name or address that the certificate lists, or add this one with 'workmanager init --out DIR --renew --node NAME=HOST,HOST', repeating the existing hosts"
+		case isNode:
+			fix = keys.Advice(err, renew)
 		}
 		d.add("certificate", Fail, fix, "the certificate of %s: %v", u, err)
 		return false
 	}
-	d.checkExpiry("certificate", "the certificate of "+u, keys.ExpiryOf(paths).Node, renew)
+
+	expiry := keys.ExpiryOf(paths)
+	if isNode {
+		renew = status.RenewAdvice(keys.DaysLeft(expiry.CA, opt.CurrentTime), renew)
+	}
+	d.checkExpiry("certificate", "the certificate of "+u, expiry.Node, renew)
 	return true
 }
 
@@ -314,7 +321,7 @@ func (d *doctor) checkStatus(st api.Status) {
 	}
 
 	// Backups need twice the used bytes. Without that, free pages matter if they exceed the disk's free space.
-	isShort := !st.Writable || st.DiskFreeBytes < max(2*(st.StoreBytes-st.ReusableBytes), lowSpace)
+	isShort := status.LacksRoom(&st) || st.DiskFreeBytes < max(2*(st.StoreBytes-st.ReusableBytes), lowSpace)
 	if isShort && st.ReusableBytes > st.DiskFreeBytes && !st.Private {
 		fix := shrinkFix
 		if st.Peer.InStep {
