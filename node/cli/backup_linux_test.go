@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/node/cli/internal/term"
 )
@@ -75,5 +76,31 @@ func TestBackupStream_interruptOnAStalledPipeLeavesNothing(t *testing.T) {
 	}
 	if code := Main(t.Context(), restore, &stream, io.Discard, t.Output()); code != term.ExitDone {
 		t.Errorf("restore again: exit code %d", code)
+	}
+}
+
+func TestRestore_asRootNamesChownIfTheDirectoryIsLeftToRoot(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("needs root")
+	}
+	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "backup")
+	s := jobstest.Must(store.Open(t.Context(), dir, store.Options{Node: "a"}))
+	defer s.Close()
+	if code := Main(t.Context(), []string{"workmanager", "backup", "--data-dir", dir, "--out", file}, nil, t.Output(), t.Output()); code != 0 {
+		t.Fatalf("backup: exit code %d", code)
+	}
+
+	const root, nobody = 0, 65534
+	for _, owner := range []int{root, nobody} {
+		parent := t.TempDir()
+		jobstest.Check(t, os.Chown(parent, owner, owner))
+		to := filepath.Join(parent, "data")
+
+		var stderr strings.Builder
+		code := Main(t.Context(), []string{"workmanager", "restore", "--data-dir", to, file}, nil, t.Output(), &stderr)
+		namesChown := strings.Contains(stderr.String(), "chown -R USER: "+to)
+		if code != 0 || namesChown != (owner == root) {
+			t.Errorf("below a directory of user %d: exit code %d: %s", owner, code, &stderr)
+		}
 	}
 }

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -265,6 +267,11 @@ func printRestored(c *cli.Context, ui *term.Terminal, k backupReport) error {
 		if err := term.PrintTable(ui.Stdout, []string{"ID", "NAME", "LOST", "REASON"}, rows); err != nil {
 			return err
 		}
+	}
+
+	fi, err := os.Stat(k.DataDir)
+	if err == nil && os.Getuid() == 0 && fi.Sys().(*syscall.Stat_t).Uid == 0 {
+		ui.Say("the files belong to root; if the node runs as another user, first run: chown -R USER: %s", k.DataDir)
 	}
 	ui.Say("start the node with --name %s --data-dir %s", k.Node, k.DataDir)
 	return nil
