@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -42,13 +42,16 @@ func statusCheck(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	}
 
 	var out doctor.Health
-	if err != nil {
-		out = doctor.UnknownHealth(err)
-	} else {
+	switch {
+	case err == nil:
 		limits := status.Thresholds{MaxQueueAge: c.Duration("max-oldest"), MaxLag: c.Duration("max-lag")}
 		check := doctor.HealthCheck{Thresholds: limits, MinNodes: nodes, NamesNodes: len(clients) > 1}
 		out = doctor.CheckHealth(answers.statuses, check)
-		out.Summary = strings.Join(append(answers.failures, out.Summary), "; ")
+		out.AddFailures(answers.failures)
+	case slices.ContainsFunc(answers.failures, doctor.IsCertificateExpired):
+		out.AddFailures(answers.failures)
+	default:
+		out = doctor.UnknownHealth(err)
 	}
 
 	if f := term.FormatOrTable(c); f != term.FormatTable {

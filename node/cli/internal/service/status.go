@@ -108,7 +108,7 @@ type statusDetails struct {
 	runs     []api.Run
 	retrying api.Matched
 	peer     *api.Status // nil unless the peer has answered too
-	failures []string    // see nodeAnswers
+	failures []error     // see nodeAnswers
 }
 
 func fetchStatusDetails(ctx context.Context, a nodeAnswers, f string) statusDetails {
@@ -192,7 +192,7 @@ func printProblems(stdout io.Writer, s *api.Status) {
 // printOtherNode prints the problems that only the peer's own status shows.
 func printOtherNode(stdout io.Writer, details statusDetails) {
 	for _, failure := range details.failures {
-		fmt.Fprintf(stdout, "Warning: %s.\n", display.Printable(failure))
+		fmt.Fprintf(stdout, "Warning: %s.\n", display.Printable(failure.Error()))
 	}
 	if details.peer != nil {
 		for _, p := range status.Problems(details.peer, status.DefaultThresholds) {

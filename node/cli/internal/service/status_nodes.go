@@ -29,7 +29,9 @@ func splitClient(c *cli.Context, cl *client.Client) (all nodeClients) {
 		return nodeClients{cl}
 	}
 	for _, url := range cl.URLs {
-		all = append(all, term.NewClient(c, []string{url}))
+		one := term.NewClient(c, []string{url})
+		one.WaitMax = otherNodeWait / 10 // the retries must end in time, or their error is lost
+		all = append(all, one)
 	}
 	return all
 }
@@ -44,7 +46,7 @@ func (all nodeClients) close() {
 type nodeAnswers struct {
 	statuses []api.Status
 	client   *client.Client // of statuses[0]
-	failures []string       // a phrase for each address that has failed
+	failures []error        // one for each address that has failed
 }
 
 // status asks all addresses at once. It fails only if none answers.
@@ -68,9 +70,9 @@ func (all nodeClients) status(ctx context.Context) (nodeAnswers, error) {
 		isSameNode := func(s api.Status) bool { return s.Node == statuses[i].Node }
 		switch {
 		case errors.Is(errs[i], context.Canceled):
-			a.failures = append(a.failures, workloop.RedactURL(cl.URLs[0])+" does not respond")
+			a.failures = append(a.failures, fmt.Errorf("%s does not respond", workloop.RedactURL(cl.URLs[0])))
 		case errs[i] != nil:
-			a.failures = append(a.failures, fmt.Sprintf("no status from %s (%v)", workloop.RedactURL(cl.URLs[0]), errs[i]))
+			a.failures = append(a.failures, fmt.Errorf("no status from %s (%w)", workloop.RedactURL(cl.URLs[0]), errs[i]))
 		case !slices.ContainsFunc(a.statuses, isSameNode):
 			a.statuses = append(a.statuses, statuses[i])
 			a.client = cmp.Or(a.client, cl)

@@ -1,9 +1,15 @@
 package doctor
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/node/status"
@@ -70,6 +76,47 @@ func CheckHealth(statuses []api.Status, check HealthCheck) Health {
 	h.State = healthStates[h.Code]
 	h.Summary = strings.Join(append(h.Problems, describeFigures(first)), "; ")
 	return h
+}
+
+// AddFailures adds the error of each address that gave no status. The summary begins with them.
+func (h *Health) AddFailures(failures []error) {
+	var summary []string
+	for _, err := range failures {
+		summary = append(summary, err.Error())
+		switch {
+		case IsCertificateExpired(err):
+			h.Code = HealthCritical
+			h.Problems = slices.Insert(h.Problems, 0, err.Error())
+		case isTLSOrTokenFailure(err):
+			h.Code = max(h.Code, HealthWarning)
+			h.Problems = append(h.Problems, err.Error())
+		}
+	}
+
+	if h.Summary != "" {
+		summary = append(summary, h.Summary)
+	}
+	h.State, h.Summary = healthStates[h.Code], strings.Join(summary, "; ")
+}
+
+// IsCertificateExpired reports whether a request failed because a server's certificate or its CA has expired.
+func IsCertificateExpired(err error) bool {
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
+	return ok && invalid.Reason == x509.Expired && time.Now().After(invalid.Cert.NotAfter)
+}
+
+func isTLSOrTokenFailure(err error) bool {
+	switch jobs.CodeOf(err) {
+	case jobs.CodeAuth, jobs.CodeForbidden, jobs.CodeMalformed: // a node with TLS answers plain HTTP with 400
+		return true
+	}
+	if e, ok := errors.AsType[*net.OpError](err); ok {
+		return e.Op == "remote error" || e.Op == "local error" // an alert of crypto/tls
+	}
+
+	_, isUnverified := errors.AsType[*tls.CertificateVerificationError](err)
+	_, isGarbled := errors.AsType[tls.RecordHeaderError](err)
+	return isUnverified || isGarbled || errors.Is(err, http.ErrSchemeMismatch)
 }
 
 // dropRepeats keeps only the first report of each problem of the whole queue.
