@@ -36,6 +36,14 @@ const commands = {
     }
   },
   output: async (id, timeout) => process.stdout.write(await queue.output(id, { timeout: Number(timeout) })),
+  get: async (id) => console.log((await queue.get(id)).state),
+  async poll(id) {
+    while ((await queue.get(id)).state !== "completed") await sleep(200);
+    console.log("completed");
+  },
+  async follow(kind) {
+    for await (const { job } of queue.ended(kind)) console.log(job.id, job.state);
+  },
   cancel: async (id) => console.log((await queue.cancel(id)).state),
   async ended(kind, after) {
     for await (const { job, cursor } of queue.ended(kind, { after, follow: false })) console.log(job.id, job.state, cursor);

@@ -47,6 +47,15 @@ def main(command, *args):
             say(queue.output(queue.submit(args[0], value)).decode())
     elif command == "output":
         sys.stdout.buffer.write(queue.output(args[0], timeout=float(args[1])))
+    elif command == "get":
+        say(queue.get(args[0])["state"])
+    elif command == "poll":
+        while queue.get(args[0])["state"] != "completed":
+            time.sleep(0.2)
+        say("completed")
+    elif command == "follow":
+        for job, _ in queue.ended(args[0]):
+            say(job["id"], job["state"])
     elif command == "cancel":
         say(queue.cancel(args[0])["state"])
     elif command == "ended":

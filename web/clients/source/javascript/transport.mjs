@@ -14,6 +14,8 @@ import { withOwnSignal } from "./signals.mjs";
 
 export const RESPONSE_TIMEOUT = 5; // a node that is silent for this long, beyond a long poll, counts as frozen
 const WARNING_INTERVAL = 60; // between the warnings about one kind of refusal
+const STALE_PROBE_TIMEOUT = 1; // for the response of a stale node's peer
+const STALE_PROBE_PAUSE = 5; // after a probe has found no alternative to a stale node
 
 const LARGE_BODY = 1 << 20;
 
@@ -173,6 +175,7 @@ export class Transport {
   #nodes;
   #token;
   #availability;
+  #nextStaleProbe = -Infinity;
 
   /**
    * @param {string[]} urls
@@ -238,10 +241,11 @@ export class Transport {
           options.onFailure?.(result);
           continue;
         }
-        if (failures.length > 0) this.preferred = node;
+        if (failures.length > 0 && !node.isStale) this.preferred = node;
         this.#availability.recordSuccess(node.url, failures[0]?.error, start, this.warn);
         options.onSuccess?.(result.headers);
-        return result.value;
+        if (!node.isStale || failures.length > 0) return result.value;
+        return (await this.#readAgain(node, method, path, options)) ?? result.value;
       }
       tried = undefined;
       const error = combine(failures);
@@ -263,10 +267,47 @@ export class Transport {
    * @param {RequestOptions} options
    * @param {number} timeout
    */
-  send(node, method, target, options, timeout) {
+  async send(node, method, target, options, timeout) {
     const token = this.#token.startsWith("@") ? trim(readText(this.#token.slice(1))) : this.#token;
     const headers = token ? { Authorization: `Bearer ${token}`, ...options.headers } : { ...options.headers };
-    return node.request(target, { method, headers, timeout: timeout * 1000 }, options);
+    try {
+      return await node.request(target, { method, headers, timeout: timeout * 1000 }, options);
+    } finally {
+      if (node.isStale && !options.signal?.aborted) await this.#leaveStale(node);
+    }
+  }
+
+  /**
+   * Switches from a stale node to one that responds and is not stale.
+   * @param {Node} node
+   */
+  async #leaveStale(node) {
+    if (node !== this.preferred || now() < this.#nextStaleProbe) return;
+
+    for (const other of this.#nodes) {
+      if (other === node || !(await other.isCurrent())) continue;
+      this.preferred = other;
+      this.#availability.recordSuccess(other.url, new Unavailable(`${node.url}: cannot store, and is behind`), now(), this.warn);
+      return;
+    }
+    this.#nextStaleProbe = now() + STALE_PROBE_PAUSE;
+  }
+
+  /**
+   * Repeats a read of jobs at the node that has replaced a stale one, since the caller may not ask again.
+   * @param {Node} node The stale node.
+   * @param {string} method
+   * @param {string} path
+   * @param {RequestOptions} options
+   * @returns {Promise<any>} The result, or undefined if the stale one stands.
+   */
+  async #readAgain(node, method, path, options) {
+    const readsJobs = method === "GET" && /^\/v1\/(jobs|ended)/.test(path);
+    if (node === this.preferred || !readsJobs) return undefined;
+
+    const target = path + queryString(options.query);
+    const result = await this.send(this.preferred, method, target, options, RESPONSE_TIMEOUT).catch((error) => ({ error }));
+    return "error" in result ? undefined : result.value;
   }
 
   /**
@@ -296,6 +337,8 @@ function combine(failures) {
 class Node {
   /** @type {"unknown" | "yes" | "no"} Whether submits to this node may be gathered. */
   batches = "unknown";
+  /** Whether the last response said that the node is behind its peer, because it cannot store. */
+  isStale = false;
   #protocol;
   #agent;
   #host;
@@ -320,6 +363,13 @@ class Node {
     this.#protocol = isTLS ? https : http;
     this.#agent = isTLS ? newTLSAgent(readCA(ca)) : new http.Agent({ keepAlive: true });
     this.#warn = warn;
+  }
+
+  /** Reports whether the node responds to a probe, and is not stale. */
+  async isCurrent() {
+    const probe = this.request("/healthz", { method: "GET", headers: {}, timeout: STALE_PROBE_TIMEOUT * 1000 }, {});
+    const result = await probe.catch(() => ({})); // a proxy may serve only the API
+    return !("error" in result) && !this.isStale;
   }
 
   /**
@@ -368,6 +418,7 @@ class Node {
       return { error: new Unavailable(`${this.url}: ${message || code}`) };
     }
     const { statusCode: status = 0, headers } = response;
+    this.isStale = headers["workmanager-stale"] === "true";
     if (headers.connection === "close") {
       // The node may be full. Through a TCP balancer, only a new connection can reach its peer.
       for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();

@@ -27,11 +27,14 @@ from .hangs import _PROBE_GRACE, _PROBE_TIMEOUT, _Abandoned, _is_timeout, _Probe
 # Times are in seconds.
 _RESPONSE_TIMEOUT = 5.0  # a node that is silent for this long, beyond a long poll, counts as frozen
 _REFUSAL_INTERVAL = 60.0  # between warnings about refusals with the same code
+_STALE_PROBE_PAUSE = 5.0  # after a probe has found no alternative to a stale node
 
 _LARGE_BODY = 1 << 20
 
 _TEMPORARY_STATUSES = (408, 429, 502, 503, 504)
 _NODE_STATUSES = (401, 405, 421, 500, 507)  # waiting does not help, but the other node may
+
+_STALE_HEADER = "Workmanager-Stale"  # the node is behind its peer, because it cannot store
 
 
 @dataclass
@@ -62,6 +65,9 @@ class _Request:
     def may_abandon(self) -> bool:
         """Report whether it costs nothing if a node that seemed hung serves the request after all."""
         return self.method == "GET" or self.has_keys or "Idempotency-Key" in self.headers
+
+    def reads_jobs(self) -> bool:
+        return self.method == "GET" and self.path.startswith(("/v1/jobs", "/v1/ended"))
 
     def target(self) -> str:
         parameters = _given(self.query)
@@ -180,6 +186,7 @@ class _Transport:
         self._nodes = [_Node(url, tls) for url in urls]
         self._token = token
         self._retry_for = retry_for
+        self._next_stale_probe = -math.inf
         self.urls = frozenset(urls)
         self.preferred = self._nodes[0]  # the node that is tried first
 
@@ -213,6 +220,8 @@ class _Transport:
                         nodes.append(node)
                     continue
                 reachability.record_success(epoch, node.url)
+                if node.is_stale:
+                    return result if failures else self._read_again(node, request, timeout, result)
                 if failures and node is not self.preferred:
                     reachability.record_switch(node.url, failures[0].error)
                     self.preferred = node
@@ -229,7 +238,38 @@ class _Transport:
     def send(self, node: _Node, request: _Request, timeout: float) -> Any:
         """Try a request once, at one node."""
         probe = partial(self._probe_nodes, node) if request.may_probe and len(self._nodes) > 1 else None
-        return node.request(request, self.authorization(), timeout, probe)
+        try:
+            result = node.request(request, self.authorization(), timeout, probe)
+        except Error:
+            self._leave_if_stale(node)
+            raise
+
+        self._leave_if_stale(node)
+        return result
+
+    def _leave_if_stale(self, node: _Node) -> None:
+        """Switch from a stale node to one that responds and is not stale."""
+        if not node.is_stale or node is not self.preferred or time.monotonic() < self._next_stale_probe:
+            return
+
+        for other in self._nodes:
+            if other is not node and other.is_healthy(_PROBE_TIMEOUT) and not other.is_stale:
+                self.reachability().record_switch(other.url, Unavailable(f"{node.url}: cannot store, and is behind"))
+                self.preferred = other
+                return
+        self._next_stale_probe = time.monotonic() + _STALE_PROBE_PAUSE
+
+    def _read_again(self, node: _Node, request: _Request, timeout: float, stale_result: Any) -> Any:
+        """Repeat a read of jobs at the node that has replaced a stale one, since the caller may not ask again."""
+        if node is self.preferred or not request.reads_jobs():
+            return stale_result
+
+        request.wait = 0
+        try:
+            result = self.send(self.preferred, request, timeout)
+        except Error:
+            return stale_result
+        return stale_result if isinstance(result, _Failure) else result
 
     def _probe_nodes(self, node: _Node, stall: _Stall) -> None:
         """Switch to another node if that responds, while the node of a stalled request does not."""
@@ -244,7 +284,7 @@ class _Transport:
         if not node.is_silent(grace) or stall.is_over:
             return
 
-        if self.preferred is node:
+        if self.preferred is node and not other.is_stale:
             self.reachability().record_switch(other.url, Unavailable(f"{node.url}: no response"))
             self.preferred = other
         stall.is_hung = True
@@ -269,6 +309,7 @@ class _Node:
         self.url = url
         parts = urlsplit(url)
         self.takes_batches: bool | None = None  # of submits; None until a response tells
+        self.is_stale = False  # according to the last response
         self._host = cast(str, parts.hostname)
         self._port = parts.port or (443 if parts.scheme == "https" else 80)
         self._prefix = parts.path.rstrip("/")
@@ -306,6 +347,7 @@ class _Node:
     def _get_health(self, timeout: float) -> int:
         watch = _Watch(None, timeout)
         response, _ = self._exchange("GET", "/healthz", b"", {}, watch, watch)
+        self.is_stale = response.getheader(_STALE_HEADER) == "true"
         return response.status
 
     def request(self, request: _Request, authorization: dict[str, str], timeout: float, probe: _Probe | None) -> Any:
@@ -318,6 +360,7 @@ class _Node:
             return _Failure(Error(f"{self.url}: {error.verify_message}; check the address and WORKMANAGER_CA"))
         except (OSError, http.client.HTTPException) as error:
             return _Failure(Unavailable(f"{self.url}: {error}"), is_abandoned=isinstance(error, _Abandoned))
+        self.is_stale = response.getheader(_STALE_HEADER) == "true"
         if response.getheader("Connection") == "close":
             self.close()  # the node may be full; through a TCP balancer, only a new connection can reach its peer
         if warning := response.getheader("Workmanager-Warning"):

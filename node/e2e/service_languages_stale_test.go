@@ -1,0 +1,138 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/e2e/harness"
+	"workmanager/web/api"
+)
+
+// releaseWithoutStaleHeader is the last release whose clients ignore Workmanager-Stale.
+const releaseWithoutStaleHeader = "edeed75c"
+
+// currentDrivers returns a driver for the Python client, and one for the JavaScript client.
+func currentDrivers(t *testing.T, env ...string) []driver {
+	var drivers []driver
+	for extension := range interpreters {
+		library := harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension))
+		drivers = append(drivers, newDriver(t, "driver"+extension, library).with(env...))
+	}
+	return drivers
+}
+
+// startReaders starts each way to wait for a job of the kind "x". Each process prints "completed" at the job's end,
+// provided that this is the job's output.
+func startReaders(d driver, id string) []*harness.Process {
+	return []*harness.Process{d.start("output", id, "600"), d.start("poll", id), d.start("follow", "x")}
+}
+
+// Guarantee: hung-nodes.
+func TestClients_leaveAStaleNode(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	p := newPair(t, "--workers", "0")
+	onlyA := "WORKMANAGER_NODE=" + p.a.URL("")
+	drivers := currentDrivers(t, p.nodeVariable())
+
+	drivers[0].with("WORKMANAGER_NODE="+p.b.URL("")).start("work", "x", "0")
+	id, finish := drivers[0].submitAwaiting("completed")
+	p.a.AwaitJob(id, "leased", func(j api.Job) bool { return j.State == "leased" })
+
+	var leaving, staying []*harness.Process
+	for _, d := range drivers {
+		leaving = append(leaving, startReaders(d, id)...)
+		staying = append(staying, startReaders(d.with(onlyA), id)...)
+	}
+	for extension := range interpreters {
+		released := newDriver(t, "driver"+extension, releasedLibrary(t, releaseWithoutStaleHeader, extension))
+		staying = append(staying, startReaders(released.with(onlyA), id)...)
+		staying = append(staying, startReaders(released.with(p.nodeVariable()), id)...)
+	}
+
+	database := filepath.Join(p.a.Dir, "workmanager.db")
+	if err := os.Rename(database, database+".away"); err != nil {
+		t.Fatal(err)
+	}
+	finish()
+	for _, reader := range leaving {
+		reader.AwaitText("completed")
+		reader.AwaitText("switched to " + p.b.URL(""))
+	}
+
+	// A process that asks only once gets the peer's answer too.
+	for _, d := range drivers {
+		for _, args := range [][]string{{"get", id}, {"output", id, "0.1"}, {"ended", "x", ""}} {
+			if got := d.run(args...); !strings.Contains(got, "completed") {
+				t.Errorf("%v %v printed %q, want the completed job", d.argv, args, got)
+			}
+		}
+	}
+
+	// The stale answer stands if there is no other.
+	for _, d := range drivers {
+		if got := d.with(onlyA+",http://"+jobstest.ReserveAddr(t)).run("get", id); got != "leased\n" {
+			t.Errorf("%v printed %q without a peer, want the stale state", d.argv, got)
+		}
+	}
+
+	// Released clients, and those with one address, wait for the repair.
+	if err := os.Rename(database+".away", database); err != nil {
+		t.Fatal(err)
+	}
+	for _, reader := range staying {
+		reader.AwaitText("completed")
+	}
+}
+
+func TestClients_staleNodeIsNotPreferredAgain(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	for _, d := range currentDrivers(t) {
+		var mu sync.Mutex // guards requests
+		var requests []string
+		serve := func(node string) string {
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				mu.Lock()
+				defer mu.Unlock()
+				requests = append(requests, node+r.URL.Path)
+
+				state := "leased"
+				switch {
+				case node == "a":
+					w.Header().Set("Workmanager-Stale", "true")
+				case len(requests) > 5:
+					state = "completed"
+				case r.URL.Path != "/healthz":
+					w.WriteHeader(http.StatusServiceUnavailable)
+				}
+				fmt.Fprintf(w, `{"state": %q}`, state)
+			}))
+			t.Cleanup(server.Close)
+			return server.URL
+		}
+		d.with("WORKMANAGER_NODE="+serve("a")+","+serve("b")).run("poll", "1")
+
+		want := []string{
+			"a/v1/jobs/1", "b/healthz", "b/v1/jobs/1", // b fails, so a's answer stands
+			"b/v1/jobs/1", "a/v1/jobs/1",
+			"b/v1/jobs/1",
+		}
+		mu.Lock()
+		if !slices.Equal(requests, want) {
+			t.Errorf("%v sent %q, want %q", d.argv, requests, want)
+		}
+		mu.Unlock()
+	}
+}
