@@ -1238,6 +1238,7 @@ function objectWith(name) {
  * @property {(body: Buffer, status: number) => any} [parse] Decodes a successful response, or throws if it is
  *   not a node's. With parse, any response of a proxy but 413 means that the node is unavailable.
  * @property {boolean} [isSubmit] A successful response tells whether the node takes batches.
+ * @property {boolean} [isServed] A node has served the worker or the feed that sends the request. See asOutage.
  * @property {{node: Node, failure: Failure}} [tried] A failure that counts as the first try at its node.
  * @property {(failure: Failure) => void} [onFailure] Called after each failed try.
  * @property {(headers: http.IncomingHttpHeaders) => void} [onSuccess] Called with the headers of the successful response.
@@ -1357,7 +1358,7 @@ class Availability {
  * @param {WorkmanagerError} error
  */
 function isUnreachable({ status, code }) {
-  return status === 0 || (code === "" && GATEWAY_STATUSES.includes(status));
+  return code === "" && (status === 0 || GATEWAY_STATUSES.includes(status));
 }
 
 /** Sends requests to whichever node is available. */
@@ -1438,6 +1439,7 @@ class Transport {
         return (await this.#readAgain(node, method, path, options)) ?? result.value;
       }
       tried = undefined;
+      if (options.isServed) asOutage(failures);
       const error = combine(failures);
       if (!(error instanceof Unavailable)) throw error;
       this.#availability.recordFailure(failures, start, this.warn);
@@ -1523,6 +1525,21 @@ function combine(failures) {
   return new Type(errors.map((error) => error.message).join("; "), cause.status, cause.code);
 }
 
+/**
+ * Makes each failure of TLS Unavailable, and each 401 unless every node gave it. The settings of a caller that has
+ * been served are right, so the fault is a node's.
+ * @param {Failure[]} failures
+ */
+function asOutage(failures) {
+  if (failures.every(({ error }) => error.status === 401)) return;
+
+  for (const failure of failures) {
+    const { message, status } = failure.error;
+    if (failure.error instanceof Unavailable || ![0, 401].includes(status)) continue;
+    failure.error = new Unavailable(message, status, "rejected"); // with a code, the warning repeats
+  }
+}
+
 /** A node's address and its idle connections. */
 class Node {
   /** @type {"unknown" | "yes" | "no"} Whether submits to this node may be gathered. */
@@ -1603,7 +1620,9 @@ class Node {
         return { error: new Unavailable(`${this.url}: the server does not use TLS; use http://, or start the node with --keys`) };
       }
       if (/CERT|SIGNATURE/.test(code)) {
-        return { error: new WorkmanagerError(`${this.url}: ${message}; check the address and WORKMANAGER_CA`) };
+        let hint = "check the address and WORKMANAGER_CA";
+        if (code === "CERT_HAS_EXPIRED") hint = "repeat workmanager init with --renew, and copy the new certificate to the node";
+        return { error: new WorkmanagerError(`${this.url}: ${message}; ${hint}`) };
       }
       return { error: new Unavailable(`${this.url}: ${message || code}`) };
     }
@@ -2628,6 +2647,7 @@ class Worker {
   #error;
   #isClosed = false;
   #isLeasing = true;
+  #isServed = false; // a lease request has succeeded
   #demand;
   /** @type {Lease[]} The jobs that wait for a slot, oldest first. */
   #waiting = [];
@@ -2713,7 +2733,7 @@ class Worker {
 
   /** @type {Transport["request"]} */
   #request = (method, path, options) => {
-    return this.#untilClosed((signal) => this.#transport.request(method, path, { ...options, signal }));
+    return this.#untilClosed((signal) => this.#transport.request(method, path, { ...options, signal, isServed: this.#isServed }));
   };
 
   /** @param {number} seconds */
@@ -2804,6 +2824,7 @@ class Worker {
           retryFor: 5,
           parse: (body, status) => (status === 204 ? undefined : objectWith("jobs")(body)), // 204: no job is due
         });
+        this.#isServed = true;
       } catch (error) {
         if (kinds.length > 1 && error instanceof WorkmanagerError && error.code === "invalid") rotation.start();
         else await this.#pauseAfter(error, "lease jobs");
@@ -3684,9 +3705,12 @@ export class Client {
     rejectUnknown(unknown);
     const polling = follow ? { wait: POLL, retryFor: Infinity } : {};
     let cursor = after ?? "";
+    let isServed = false;
     for (;;) {
       const query = { kind, after: cursor || undefined };
-      const page = await this.#transport.json("GET", "/v1/ended", { query, signal, ...polling });
+      const page = await this.#transport.json("GET", "/v1/ended", { query, signal, isServed, ...polling });
+      isServed = follow;
+
       if (page.restarted) this.#transport.warn("the feed restarted at its oldest job: the cursor is unknown or too old");
       for (const job of page.jobs) {
         // A cursor covers a whole page, so it is safe to store only after the page's last job.
@@ -3707,7 +3731,7 @@ export class Client {
    * SIGTERM, SIGINT or options.signal ends the leasing. Running handlers get shutdownTimeout, or until a
    * second signal; then they are cancelled and their jobs released.
    *
-   * The worker outlasts any outage. It throws if the nodes reject it, or if the handlers in all its slots
+   * The worker outlasts any outage. It throws if all nodes reject it, or if the handlers in all its slots
    * have outlived their timeouts by 60 s.
    *
    * Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then

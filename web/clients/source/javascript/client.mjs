@@ -379,9 +379,12 @@ export class Client {
     rejectUnknown(unknown);
     const polling = follow ? { wait: POLL, retryFor: Infinity } : {};
     let cursor = after ?? "";
+    let isServed = false;
     for (;;) {
       const query = { kind, after: cursor || undefined };
-      const page = await this.#transport.json("GET", "/v1/ended", { query, signal, ...polling });
+      const page = await this.#transport.json("GET", "/v1/ended", { query, signal, isServed, ...polling });
+      isServed = follow;
+
       if (page.restarted) this.#transport.warn("the feed restarted at its oldest job: the cursor is unknown or too old");
       for (const job of page.jobs) {
         // A cursor covers a whole page, so it is safe to store only after the page's last job.
@@ -402,7 +405,7 @@ export class Client {
    * SIGTERM, SIGINT or options.signal ends the leasing. Running handlers get shutdownTimeout, or until a
    * second signal; then they are cancelled and their jobs released.
    *
-   * The worker outlasts any outage. It throws if the nodes reject it, or if the handlers in all its slots
+   * The worker outlasts any outage. It throws if all nodes reject it, or if the handlers in all its slots
    * have outlived their timeouts by 60 s.
    *
    * Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then

@@ -48,6 +48,7 @@ export function objectWith(name) {
  * @property {(body: Buffer, status: number) => any} [parse] Decodes a successful response, or throws if it is
  *   not a node's. With parse, any response of a proxy but 413 means that the node is unavailable.
  * @property {boolean} [isSubmit] A successful response tells whether the node takes batches.
+ * @property {boolean} [isServed] A node has served the worker or the feed that sends the request. See asOutage.
  * @property {{node: Node, failure: Failure}} [tried] A failure that counts as the first try at its node.
  * @property {(failure: Failure) => void} [onFailure] Called after each failed try.
  * @property {(headers: http.IncomingHttpHeaders) => void} [onSuccess] Called with the headers of the successful response.
@@ -167,7 +168,7 @@ class Availability {
  * @param {WorkmanagerError} error
  */
 function isUnreachable({ status, code }) {
-  return status === 0 || (code === "" && GATEWAY_STATUSES.includes(status));
+  return code === "" && (status === 0 || GATEWAY_STATUSES.includes(status));
 }
 
 /** Sends requests to whichever node is available. */
@@ -248,6 +249,7 @@ export class Transport {
         return (await this.#readAgain(node, method, path, options)) ?? result.value;
       }
       tried = undefined;
+      if (options.isServed) asOutage(failures);
       const error = combine(failures);
       if (!(error instanceof Unavailable)) throw error;
       this.#availability.recordFailure(failures, start, this.warn);
@@ -333,6 +335,21 @@ function combine(failures) {
   return new Type(errors.map((error) => error.message).join("; "), cause.status, cause.code);
 }
 
+/**
+ * Makes each failure of TLS Unavailable, and each 401 unless every node gave it. The settings of a caller that has
+ * been served are right, so the fault is a node's.
+ * @param {Failure[]} failures
+ */
+function asOutage(failures) {
+  if (failures.every(({ error }) => error.status === 401)) return;
+
+  for (const failure of failures) {
+    const { message, status } = failure.error;
+    if (failure.error instanceof Unavailable || ![0, 401].includes(status)) continue;
+    failure.error = new Unavailable(message, status, "rejected"); // with a code, the warning repeats
+  }
+}
+
 /** A node's address and its idle connections. */
 class Node {
   /** @type {"unknown" | "yes" | "no"} Whether submits to this node may be gathered. */
@@ -413,7 +430,9 @@ class Node {
         return { error: new Unavailable(`${this.url}: the server does not use TLS; use http://, or start the node with --keys`) };
       }
       if (/CERT|SIGNATURE/.test(code)) {
-        return { error: new WorkmanagerError(`${this.url}: ${message}; check the address and WORKMANAGER_CA`) };
+        let hint = "check the address and WORKMANAGER_CA";
+        if (code === "CERT_HAS_EXPIRED") hint = "repeat workmanager init with --renew, and copy the new certificate to the node";
+        return { error: new WorkmanagerError(`${this.url}: ${message}; ${hint}`) };
       }
       return { error: new Unavailable(`${this.url}: ${message || code}`) };
     }

@@ -51,6 +51,7 @@ export class Worker {
   #error;
   #isClosed = false;
   #isLeasing = true;
+  #isServed = false; // a lease request has succeeded
   #demand;
   /** @type {Lease[]} The jobs that wait for a slot, oldest first. */
   #waiting = [];
@@ -136,7 +137,7 @@ export class Worker {
 
   /** @type {Transport["request"]} */
   #request = (method, path, options) => {
-    return this.#untilClosed((signal) => this.#transport.request(method, path, { ...options, signal }));
+    return this.#untilClosed((signal) => this.#transport.request(method, path, { ...options, signal, isServed: this.#isServed }));
   };
 
   /** @param {number} seconds */
@@ -227,6 +228,7 @@ export class Worker {
           retryFor: 5,
           parse: (body, status) => (status === 204 ? undefined : objectWith("jobs")(body)), // 204: no job is due
         });
+        this.#isServed = true;
       } catch (error) {
         if (kinds.length > 1 && error instanceof WorkmanagerError && error.code === "invalid") rotation.start();
         else await this.#pauseAfter(error, "lease jobs");

@@ -355,14 +355,13 @@ class Client:
         but none is skipped. With follow, the iterator never ends and outlasts any outage.
         """
         cursor = after or ""
+        is_served = False
         while True:
-            page = self._json(
-                "GET",
-                "/v1/ended",
-                {"kind": kind, "after": cursor or None},
-                wait=_POLL if follow else 0,
-                retry_for=math.inf if follow else None,
-            )
+            query = {"kind": kind, "after": cursor or None}
+            request = _Request("GET", "/v1/ended", query, wait=_POLL if follow else 0, is_served=is_served)
+            page = _decode_json(self._try_nodes(request, retry_for=math.inf if follow else None))
+            is_served = follow
+
             if page.get("restarted"):
                 log.warning("the feed restarted at its oldest job: the cursor is unknown or too old")
             for job in page["jobs"]:
@@ -401,7 +400,7 @@ class Client:
         only if signals is true and work runs in the main thread. If the process dies, other workers
         get its jobs within lease seconds.
 
-        The worker outlasts any outage. It raises Error if the nodes reject it, or if the handlers in
+        The worker outlasts any outage. It raises Error if all nodes reject it, or if the handlers in
         all its slots have outlived their timeouts by 60 s.
 
         Call work under if __name__ == "__main__". A process pool may import the script again, and

@@ -44,5 +44,6 @@ class _Renewals:
         headers = {"Content-Type": "application/json"}
         parse = partial(_parse_object, expected_member)
         request = _Request("POST", path, {"lease": self._lease}, _to_json(body).encode(), headers, parse=parse)
+        request.is_served = True
         # A frozen node must leave time to renew at the other.
         return self._transport.request(request, timeout=min(self._lease / 4, _RESPONSE_TIMEOUT), retry_for=0)

@@ -30,6 +30,7 @@ _REFUSAL_INTERVAL = 60.0  # between warnings about refusals with the same code
 _STALE_PROBE_PAUSE = 5.0  # after a probe has found no alternative to a stale node
 
 _LARGE_BODY = 1 << 20
+_CERT_HAS_EXPIRED = 10  # OpenSSL's X509_V_ERR_CERT_HAS_EXPIRED
 
 _TEMPORARY_STATUSES = (408, 429, 502, 503, 504)
 _NODE_STATUSES = (401, 405, 421, 500, 507)  # waiting does not help, but the other node may
@@ -61,6 +62,8 @@ class _Request:
     """Whether each job of a batch has an idempotency key."""
     may_probe: bool = True
     """False once the request was abandoned at a node. Further tries wait for their timeouts."""
+    is_served: bool = False
+    """Whether a node has served the worker or the feed that sends it. See _as_outage."""
 
     def may_abandon(self) -> bool:
         """Report whether it costs nothing if a node that seemed hung serves the request after all."""
@@ -94,6 +97,20 @@ def _combine(failures: list[_Failure]) -> Error:
     rejected = [error for error in errors if not isinstance(error, Unavailable)]
     cause = (busy or rejected or errors)[0]
     return type(cause)("; ".join(map(str, errors)), cause.status, cause.code)
+
+
+def _as_outage(failures: list[_Failure]) -> None:
+    """Make each failure of TLS Unavailable, and each 401 unless every node gave it.
+
+    The settings of a caller that has been served are right, so the fault is a node's.
+    """
+    if all(failure.error.status == 401 for failure in failures):
+        return
+
+    for failure in failures:
+        error = failure.error
+        if not isinstance(error, Unavailable) and error.status in (0, 401):
+            failure.error = Unavailable(str(error), error.status, "rejected")  # with a code, the warning repeats
 
 
 def _is_unreachable(error: Error) -> bool:
@@ -226,6 +243,8 @@ class _Transport:
                     reachability.record_switch(node.url, failures[0].error)
                     self.preferred = node
                 return result
+            if request.is_served:
+                _as_outage(failures)
             reachability.record_failures(epoch, failures)
             error = _combine(failures)
             delay = max(backoff * random.uniform(0.5, 1), *(failure.retry_after for failure in failures))
@@ -357,7 +376,10 @@ class _Node:
         try:
             response, content = self._exchange(request.method, request.target(), request.body, headers, *watches)
         except ssl.SSLCertVerificationError as error:
-            return _Failure(Error(f"{self.url}: {error.verify_message}; check the address and WORKMANAGER_CA"))
+            hint = "check the address and WORKMANAGER_CA"
+            if error.verify_code == _CERT_HAS_EXPIRED:
+                hint = "repeat workmanager init with --renew, and copy the new certificate to the node"
+            return _Failure(Error(f"{self.url}: {error.verify_message}; {hint}"))
         except (OSError, http.client.HTTPException) as error:
             return _Failure(Unavailable(f"{self.url}: {error}"), is_abandoned=isinstance(error, _Abandoned))
         self.is_stale = response.getheader(_STALE_HEADER) == "true"

@@ -74,6 +74,7 @@ class _Worker:
         self._renewal_interval = min(config.lease / 3, _MAX_RENEWAL_INTERVAL)
         self._renewals = _Renewals(client, config.lease)
         self._has_warned_of_starts = False
+        self._is_served = False  # a request has succeeded
         self._error: Exception | None = None  # why the worker cannot continue
         self._stopping = threading.Event()
         self._closed = threading.Event()
@@ -223,6 +224,12 @@ class _Worker:
         with self._lock:
             return list(self._running)
 
+    def _request(self, request: _Request, retry_for: float | None = None) -> Any:
+        request.is_served = self._is_served
+        result = self._transport.request(request, retry_for=retry_for)
+        self._is_served = True
+        return result
+
     def _pause_after(self, error: Error, action: str, delay: float = 1) -> None:
         """Log an error and pause, or raise the error if retrying cannot help."""
         is_temporary = isinstance(error, Unavailable) or error.status >= 500 or error.status == 413
@@ -255,7 +262,7 @@ class _Worker:
             request = _Request("POST", path, query, headers=self.lease_headers, wait=wait, parse=parse)
             asked_at = time.monotonic()
             try:
-                batch = self._transport.request(request, retry_for=5)
+                batch = self._request(request, retry_for=5)
             except Error as error:
                 if len(kinds) > 1 and error.code == "invalid":
                     rotation.start()
@@ -364,7 +371,7 @@ class _Worker:
         if len(lease.job.input) != lease.input_bytes:
             request = _Request("GET", f"/v1/leases/{lease.ticket}/input", parse=parse)
             try:
-                lease.job.input = self._transport.request(request)
+                lease.job.input = self._request(request)
             except Error as error:
                 if self._cancel(lease, f"cannot download the input: {error}"):
                     self._report(lease, back=True, retry_after="5s")
@@ -408,7 +415,7 @@ class _Worker:
         deadline = time.monotonic() + _MAX_OUTPUT_WAIT
         while True:
             try:
-                self._transport.request(request, retry_for=math.inf)
+                self._request(request, retry_for=math.inf)
                 return
             except Error as error:
                 if error.status != 507 or time.monotonic() > deadline or self._closed.is_set():
@@ -477,7 +484,7 @@ class _Worker:
         if not all(report.lease.is_started for report in batch):
             unstarted = ",".join("0" if report.lease.is_started else "1" for report in batch)
             request.headers = {**request.headers, "Workmanager-Unstarted": unstarted}
-        replies = self._transport.request(request)
+        replies = self._request(request)
         finished = []
         should_pause = False
         for report, reply in zip(batch, replies):
