@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -98,10 +99,13 @@ type blobFetcher struct {
 	peer        *peerView
 	blobs       Contents   // nil if the store keeps no blobs
 	inputs      InputCache // nil if the store has no input cache
+	files       BlobFiles  // may be nil
 	mon         *monitor
 	onApplied   func([]jobs.Changed) // called with the rows whose last missing blob has arrived
 	fetchSignal <-chan struct{}      // signals that there may be a blob to fetch
 	fetched     chan struct{}        // capacity 1; signals announceEffects that a blob has arrived
+
+	lacksDescriptors atomic.Bool // a fetch has failed for that reason; see retryWrites
 }
 
 // fetchBlobs fetches the missing blobs of parked rows until ctx ends.
@@ -161,6 +165,9 @@ func (b *blobFetcher) fetchBlob(ctx context.Context, want jobs.Want) error {
 		}
 	}
 	b.peer.recordFetch(err)
+	if isOutOfDescriptors(err) {
+		b.lacksDescriptors.Store(true)
+	}
 	return err
 }
 

@@ -21,6 +21,7 @@ type core struct {
 	store        Store
 	blobs        Contents   // nil if the store keeps no blobs
 	inputs       InputCache // nil if the store has no input cache
+	files        BlobFiles  // may be nil
 	host         Host
 	mon          *monitor
 	now          func() time.Time
@@ -58,7 +59,7 @@ type core struct {
 func newCore(cfg Config, store Store, host Host, mon *monitor) *core {
 	co := &core{
 		retention: cfg.Retention, minRetention: cfg.MinRetention,
-		store: store, host: host, mon: mon, now: cfg.Now, systemNow: cfg.SystemNow,
+		store: store, files: cfg.Files, host: host, mon: mon, now: cfg.Now, systemNow: cfg.SystemNow,
 		fetchSignal: make(chan struct{}, 1),
 		state:       newState(cfg.Now()),
 		headHistory: headHistory{step: time.Second, maxSamples: 2 * int(settledAge/time.Second)},

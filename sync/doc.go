@@ -94,6 +94,7 @@
 //	serve.go       the routes below /peer/
 //	events.go      gossip: membership, hints and copies of rows
 //	blobs.go       fetches and serves blobs; inputcache.go fetches the inputs of failed jobs
+//	unwritable.go  a node that cannot write blob files
 //	compare.go     compares rows with the peer; summary.go has the call, and repair.go the search and repair
 //	quarantine.go  shares the quarantined workers
 //

@@ -42,8 +42,10 @@ type Config struct {
 	AckTimeout, StrictTimeout time.Duration
 	// Dispatcher, if not nil, answers the peer's calls about program jobs.
 	Dispatcher Dispatcher
-	Now        func() time.Time
-	Log        *slog.Logger
+	// Files, if not nil, reports whether the store can write blob files.
+	Files BlobFiles
+	Now   func() time.Time
+	Log   *slog.Logger
 	// SystemNow, if not nil, replaces time.Now as the clock by which pauses of the process are detected. It is for tests.
 	SystemNow func() time.Time
 }
@@ -114,7 +116,7 @@ func New(cfg Config, store Store, host Host) *Engine {
 	e.client = &client{net: tr, pair: pair, peer: peer, mon: mon, now: cfg.Now, isPeerSilentlyStale: co.isPeerSilentlyStale}
 	e.follower = &follower{core: co, net: tr, peer: peer, store: store, mon: mon, now: cfg.Now, wake: make(chan struct{}, 1)}
 	e.blobFetcher = &blobFetcher{
-		net: tr, peer: peer, blobs: co.blobs, inputs: co.inputs, mon: mon,
+		net: tr, peer: peer, blobs: co.blobs, inputs: co.inputs, files: cfg.Files, mon: mon,
 		onApplied: co.AcknowledgeApplied, fetchSignal: co.fetchSignal, fetched: make(chan struct{}, 1),
 	}
 	e.gossiper = &gossiper{

@@ -41,6 +41,8 @@ type peerView struct {
 	refused      string        // why the peer rejects this node, or ""
 	hasNoRoom    bool          // the peer's last Dispatch reported no free space
 
+	failedToStoreAt time.Time // when the peer last reported that it cannot store
+
 	callCtx     context.Context // cancelled and replaced when the peer's feed stops arriving
 	cancelCalls context.CancelFunc
 }
@@ -216,6 +218,9 @@ func (v *peerView) recordLoad(now time.Time, l Load, isSameBoot bool) {
 		v.fleetAt = time.Time{}
 	}
 	v.load, v.loadAt = l, now
+	if l.Storage == wire.StorageFails {
+		v.failedToStoreAt = now
+	}
 }
 
 // hasRead reports whether this node has read the feed of the peer's current boot up to l.

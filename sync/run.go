@@ -27,6 +27,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	all.Go(func() { e.tickLoop(ctx) })
 	all.Go(func() { e.follower.follow(ctx) })
 	all.Go(func() { e.fetchBlobs(ctx) })
+	all.Go(func() { e.retryWrites(ctx) })
 	all.Go(func() { e.announceEffects(ctx) })
 	all.Go(func() { e.runPeriodicTasks(ctx) })
 	all.Go(func() { e.receiveCopies(ctx) })

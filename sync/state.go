@@ -222,7 +222,11 @@ func newState(now time.Time) state {
 // have discovered each other yet.
 func (s *state) Tick(now time.Time) {
 	s.detector.Tick(now)
-	isSilent := !s.committing && now.Sub(s.lastFrameAt) >= cutOffSilenceLimit
+	if s.committing { // no frame is read meanwhile; without gossip, a stalled disk would look like a dead peer
+		return
+	}
+
+	isSilent := now.Sub(s.lastFrameAt) >= cutOffSilenceLimit
 	isGone := s.gone && s.hasReceivedFrame
 	if isSilent || isGone {
 		s.isCutOff = true

@@ -76,7 +76,7 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 	co.mu.Unlock()
 
 	_, current := co.store.Reading().Take(c) // a late chunk may be outdated
-	changed, err := co.store.Receive(ctx, c)
+	changed, err := co.receive(ctx, c)
 
 	co.mu.Lock()
 	co.notePause()
@@ -125,6 +125,14 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 		co.host.Arrived(changed)
 	}
 	return nil
+}
+
+// receive commits a chunk, unless this node counts as unable to store because of its blob files.
+func (co *core) receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, error) {
+	if err := co.BlobFailure(); err != nil {
+		return nil, err
+	}
+	return co.store.Receive(ctx, c)
 }
 
 // TakeCopies commits rows that the peer sent by gossip. They confirm nothing

@@ -26,6 +26,10 @@ info:
     job, or 503 with `Retry-After` while the peer is down. Cursors of `/v1/results` and
     idempotency keys are valid at both nodes.
 
+    **A stale node.** While a node cannot store its peer's changes, as with a full disk, its jobs may be out
+    of date. Every response then has the header `Workmanager-Stale: true`, and a client should prefer the
+    other node. A long poll that finds nothing also closes its connection.
+
     **Idempotency.** A write with an `Idempotency-Key` can be repeated at either node and returns the
     same job. Without a key, a repeated submission creates a second job.
 

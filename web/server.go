@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"net/url"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -70,6 +69,8 @@ type Config struct {
 	// Alive returns an error that names a part of this node that has stopped. It must
 	// not block.
 	Alive func() error
+	// Stale returns an error while this node is behind because it cannot store its peer's changes. It may be nil.
+	Stale func() error
 	// Hosts are the accepted Host headers of a node without keys; nil accepts all, for
 	// tests.
 	Hosts *auth.Hosts
@@ -91,6 +92,7 @@ type Server struct {
 	mux           *http.ServeMux
 	routes        []route
 	pair          Pair
+	stale         func() error
 	origin        *http.CrossOriginProtection
 	beginShutdown context.CancelCauseFunc // cancels gate.Ending
 	errorCounts   errorCounts
@@ -108,7 +110,7 @@ func New(cfg Config) *Server {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	ending, end := context.WithCancelCause(context.Background())
-	s := &Server{log: cfg.Log, mux: http.NewServeMux(), pair: cfg.Pair, origin: http.NewCrossOriginProtection(), beginShutdown: end}
+	s := &Server{log: cfg.Log, mux: http.NewServeMux(), pair: cfg.Pair, stale: cfg.Stale, origin: http.NewCrossOriginProtection(), beginShutdown: end}
 	gateConfig := admission.Config{
 		Keeper: cfg.Keeper, Shared: cfg.Shared, Hosts: cfg.Hosts, Proxies: cfg.Proxies, Limits: cfg.Limits, Log: cfg.Log,
 	}
@@ -179,10 +181,11 @@ func Tune(srv *http.Server) {
 // response wraps an http.ResponseWriter to record whether the response has started.
 type response struct {
 	http.ResponseWriter
-	conn       *admission.Conn // nil in tests without a connection
-	requestURL *url.URL
-	status     int
-	start      time.Time // zero unless debug logging is enabled
+	conn    *admission.Conn // nil in tests without a connection
+	request *http.Request
+	stale   func() error // Config.Stale
+	status  int
+	start   time.Time
 
 	body      *trackedBody         // nil if the request has none
 	allowance *admission.Allowance // nil until the request needs one
@@ -197,9 +200,10 @@ func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 func (w *response) WriteHeader(status int) {
 	if w.status == 0 && status >= 200 {
 		w.status = status
+		w.markIfStale(status)
 	}
 	if to := w.Header().Get("Location"); status/100 == 3 && strings.HasPrefix(to, "/") {
-		w.Header().Set("Location", relativePath(w.requestURL.EscapedPath(), to))
+		w.Header().Set("Location", relativePath(w.request.URL.EscapedPath(), to))
 	}
 	w.ResponseWriter.WriteHeader(status)
 }
@@ -218,6 +222,7 @@ func relativePath(from, to string) string {
 func (w *response) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
+		w.markIfStale(w.status)
 	}
 	n, err := w.ResponseWriter.Write(p)
 	if w.allowance != nil {
@@ -230,12 +235,9 @@ func (w *response) Write(p []byte) (int, error) {
 // client gets a 500 with the request ID of the log entry.
 func (s *Server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	w := responses.Get().(*response)
-	*w = response{ResponseWriter: rw, conn: admission.ConnOf(r.Context()), requestURL: r.URL}
+	*w = response{ResponseWriter: rw, conn: admission.ConnOf(r.Context()), request: r, stale: s.stale, start: time.Now()}
 	if w.conn != nil {
 		w.conn.MarkBusy()
-	}
-	if s.log.Enabled(r.Context(), slog.LevelDebug) {
-		w.start = time.Now()
 	}
 	if r.ContentLength != 0 {
 		w.body = &trackedBody{ReadCloser: r.Body}
@@ -280,7 +282,7 @@ func (s *Server) finish(w *response, r *http.Request) {
 		w.Header().Set(api.HeaderRequestID, id)
 		s.writeError(w, r, jobs.Errorf(jobs.CodeInternal, "internal error"))
 	}
-	if !w.start.IsZero() {
+	if s.log.Enabled(r.Context(), slog.LevelDebug) {
 		s.log.Debug("request", "method", r.Method, "path", redactPath(r.URL.Path), "status", w.status, "took", time.Since(w.start))
 	}
 	*w = response{}

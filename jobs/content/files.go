@@ -55,6 +55,7 @@ type Files struct {
 	reserved int64                // bytes of partial uploads
 	checked  map[jobs.Value]check // recent successful checks of large files
 	states   map[jobs.Value]*blobState
+	failure  writeFailure
 }
 
 // Open opens the blob directory dir and removes the partial uploads of an earlier process. The

@@ -61,21 +61,28 @@ func (f *Files) receive(ctx context.Context, r io.Reader, max int64, c claim) (*
 		return nil, err
 	}
 
+	return f.writeFile(in, head, c)
+}
+
+// writeFile stores head and the rest of in as a file.
+func (f *Files) writeFile(in *uploadReader, head []byte, c claim) (_ *Held, err error) {
+	var sum jobs.Value
+	defer func() { f.recordWrite(sum, err) }()
+
 	p, err := f.newPartialUpload()
 	if err != nil {
 		return nil, err
 	}
 	defer p.remove()
 	p.claim = c
-	sum, err := p.copy(in, head)
-	if err != nil {
+	if sum, err = p.copy(in, head); err != nil {
 		return nil, err
 	}
 	if h, ok := p.holdStored(sum); ok {
 		return h, nil
 	}
 
-	if err := ctx.Err(); err != nil {
+	if err := in.ctx.Err(); err != nil {
 		return nil, fmt.Errorf("receive blob: %w", err)
 	}
 	if err := p.file.Sync(); err != nil {
@@ -168,22 +175,10 @@ func (p *partialUpload) commit(sum jobs.Value) (*Held, error) {
 	f := p.files
 	u := f.lockBlob(sum)
 	defer f.unlockBlob(sum, u)
-	name, shard := f.path(sum), &f.shards[sum[0]]
-	if info, err := os.Stat(name); err == nil && info.Size() == p.size {
+	if info, err := os.Stat(f.path(sum)); err == nil && info.Size() == p.size {
 		return f.hold(sum, p.size, u), nil
 	}
-	if err := shard.create(); err != nil {
-		return nil, wrapDiskError("create blob directory", err)
-	}
-	if err := os.Rename(p.file.Name(), name); err != nil {
-		return nil, wrapDiskError("rename blob", err)
-	}
-	if err := shard.sync(); err != nil {
-		err = wrapDiskError("sync blob directory", err)
-		if rm := os.Remove(name); rm != nil {
-			err = errors.Join(err, withoutPath(rm))
-		}
-		f.removeFromIndex(sum)
+	if err := p.rename(sum); err != nil {
 		return nil, err
 	}
 	p.markStored(sum)
@@ -191,6 +186,27 @@ func (p *partialUpload) commit(sum jobs.Value) (*Held, error) {
 		f.markChecked(sum, info)
 	}
 	return f.hold(sum, p.size, u), nil
+}
+
+// rename durably gives the file the name of a blob.
+func (p *partialUpload) rename(sum jobs.Value) error {
+	f := p.files
+	name, shard := f.path(sum), &f.shards[sum[0]]
+	if err := shard.create(); err != nil {
+		return wrapDiskError("create blob directory", err)
+	}
+	if err := os.Rename(p.file.Name(), name); err != nil {
+		return wrapDiskError("rename blob", err)
+	}
+	if err := shard.sync(); err != nil {
+		err = wrapDiskError("sync blob directory", err)
+		if rm := os.Remove(name); rm != nil {
+			err = errors.Join(err, withoutPath(rm))
+		}
+		f.removeFromIndex(sum)
+		return err
+	}
+	return nil
 }
 
 func (p *partialUpload) markStored(sum jobs.Value) {

@@ -73,6 +73,9 @@ func (s *Blobs) Room() (int64, error) {
 	return max(left-s.Parking().Bytes, 0), err
 }
 
+// Files returns the directory of the large blobs.
+func (s *Blobs) Files() *content.Files { return s.files }
+
 // FileBytes returns the total size of the blob files.
 func (s *Blobs) FileBytes() int64 { return s.files.Bytes() }
 

@@ -111,13 +111,18 @@ func New(cfg Config) *Reader {
 func (r *Reader) WriteError() error { return r.store.JobTable.WriteError() }
 
 // Readiness returns the part of the snapshot that a readiness probe needs: State, Writable and Peer.
-// It reads no jobs, so Peer.UnderReplicated is a looser bound than in Status. It fails while the store cannot commit.
+// It reads no jobs, so Peer.UnderReplicated is a looser bound than in Status. It fails while the store cannot commit,
+// or the node leaves its work to the peer because it cannot write blob files.
 func (r *Reader) Readiness() (api.Status, error) {
 	if err := r.WriteError(); err != nil {
 		return api.Status{}, err
 	}
+	if r.pair.BlobFailure() != nil { // the error has a path, and the route needs no token
+		return api.Status{}, jobs.Errorf(jobs.CodeUnavailable, "this node cannot write blob files; 'workmanager status' has the details")
+	}
+
 	st := api.Status{Now: r.cfg.Now().UTC(), Peer: r.peer()}
-	r.addReadiness(&st, r.store.JobTable.Disk().Full)
+	r.addReadiness(&st, cmp.Or(r.store.JobTable.Disk().Full, r.store.Blobs.Files().WriteError()))
 	return st, nil
 }
 
@@ -194,7 +199,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 			APIExpiresAt: e.API,
 		}
 	}
-	r.addReadiness(&st, cmp.Or(r.WriteError(), disk.Full))
+	r.addReadiness(&st, cmp.Or(r.WriteError(), disk.Full, r.store.Blobs.Files().WriteError()))
 
 	st.Queued, st.Workers, st.LaneRate = st.Jobs, peer.Workers, laneRate(q.Workers)
 	for _, w := range q.Workers {

@@ -24,6 +24,10 @@ const (
 	// HeaderFollowUp is "true" in a submit or an upload by a running job, which may then pass the limits a little.
 	HeaderFollowUp = "Workmanager-Follow-Up"
 
+	// HeaderStale is "true" in every response of a node that cannot store its peer's changes, so that its jobs may be out
+	// of date. A client should prefer the peer.
+	HeaderStale = "Workmanager-Stale"
+
 	// HeaderLookup, in a request for a LeaseBatch, names a kind. See BatchJob.Found.
 	HeaderLookup = "Workmanager-Lookup"
 
