@@ -220,7 +220,7 @@ func (n *virtualNode) start() {
 		Now: func() time.Time { return n.systemNow().Add(time.Duration(n.clockOffset.Load())) },
 	}, hooks.Fakes{
 		StatDisk: n.statDisk, Protocol: n.protocol,
-		Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.peer.connect(ctx, n) },
+		Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.dialPeer(ctx) },
 
 		BeforeFeedRow: func() { n.delayRead(pipes.closed) },
 		SystemNow:     n.systemNow,
@@ -344,11 +344,17 @@ func (n *virtualNode) blobPath(blob []byte) string {
 
 // fuse is an Owner that fails the store at its n-th check from now. The store checks at the
 // start of a transaction and again just before the commit.
-type fuse struct{ atomic.Int64 }
+type fuse struct {
+	atomic.Int64
+	stall atomic.Pointer[context.Context] // if not nil, each check waits until it is done
+}
 
 const beforeNextCommit = 2
 
 func (f *fuse) Check() error {
+	if ctx := f.stall.Load(); ctx != nil {
+		<-(*ctx).Done()
+	}
 	if f.Add(-1) == 0 {
 		return jobs.Errorf(jobs.CodeStopping, "injected crash")
 	}

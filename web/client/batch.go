@@ -158,7 +158,7 @@ func (b *batchCall) readOutcomes(ctx context.Context, resp *http.Response, sent 
 	for n := int64(1); ; n++ {
 		line, err := r.ReadBytes('\n')
 		if errors.Is(err, io.EOF) && b.w.isDone() {
-			b.c.lastGoodNode.Store(b.node())
+			b.c.lastGoodNode.Store(b.c.preferredAfter(ctx, b.node(), resp))
 			return noRetry, nil
 		}
 		if errors.Is(err, io.EOF) && sent.isAcknowledged() { // the request ended early; send the rest in a new one

@@ -34,7 +34,7 @@ type Client struct {
 	// means http://127.0.0.1:5000. An element may hold several URLs, separated by commas or white space.
 	URLs []string
 	// HTTP makes the requests. If nil, the Client uses its own connection pools,
-	// with a timeout for the response header.
+	// with a timeout for the response header. Either way, a long poll times out 15 s after its wait.
 	HTTP *http.Client
 	// Token authenticates the client. It is never sent unencrypted, except to
 	// loopback. "@FILE" is read from that file for each request.
@@ -77,7 +77,8 @@ type Client struct {
 	longPollHTTP *http.Client // for long polls and streams
 	directHTTP   *http.Client // longPollHTTP without the hangDetector
 
-	lastGoodNode atomic.Pointer[url.URL] // the node that responded last
+	lastGoodNode atomic.Pointer[url.URL]   // the node that responded last, or its peer if it was stale
+	stayedAt     atomic.Pointer[time.Time] // when a stale node last had no healthy peer
 
 	rawRoute       rawRouteSupport // whether the nodes have POST /v1/jobs/raw
 	headerWarnings headerWarnings

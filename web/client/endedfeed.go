@@ -17,7 +17,7 @@ import (
 func (c *Client) EndedFeed(ctx context.Context, q jobs.ResultsQuery) (jobs.EndedPage, error) {
 	hasNews := func(p api.EndedPage) bool { return len(p.Jobs) > 0 || p.More || p.Restarted }
 	out, err := longPoll(q.Wait, hasNews, func(wait time.Duration) (api.EndedPage, error) {
-		r := request{method: http.MethodGet, path: "/v1/ended", query: pageQuery(q.After, q.Limit), isLongPoll: wait > 0}
+		r := request{method: http.MethodGet, path: "/v1/ended", query: pageQuery(q.After, q.Limit)}
 		if wait > 0 {
 			r.query.Set("wait", wait.String())
 		}

@@ -17,7 +17,7 @@ type retry uint8
 
 const (
 	noRetry        retry = iota // the result is final
-	retrySameNode               // retry at once; the attempt does not count as a failure
+	retrySameNode               // retry at once, at failover.node; the attempt does not count as a failure
 	retryThisRound              // another node may succeed, but waiting will not help
 	retryAnyRound               // try the next node, and back off once all nodes have failed
 )

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs/ctxtime"
@@ -16,6 +17,7 @@ import (
 // A hung node accepts connections but does not respond, just like a busy node or a long
 // poll. So while a request waits, the client probes the health route of the other nodes.
 // If another node responds and the request's node does not, the request fails over.
+// So does a long poll at a stale node, where the awaited change would never arrive.
 // Requests are never hedged: a long poll would cost twice as much, and two nodes would
 // return different results or leases.
 const (
@@ -51,12 +53,16 @@ func (c *Client) withHangDetector(h *http.Client) *http.Client {
 
 func (w *hangDetector) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(req.Context())
-	timer := time.AfterFunc(probeAfter, func() { w.probe(ctx, req.URL, cancel) })
+	var hasResponse atomic.Bool
+	isPolling := func() bool { return !hasResponse.Load() && req.URL.Query().Has("wait") }
+	timer := time.AfterFunc(probeAfter, func() { w.probe(ctx, req.URL, isPolling, cancel) })
 	stop := func() {
 		timer.Stop()
 		cancel(nil)
 	}
+
 	resp, err := w.next.RoundTrip(req.WithContext(ctx))
+	hasResponse.Store(true)
 	if err != nil {
 		defer stop()
 		return nil, hangCause(ctx, err)
@@ -92,69 +98,80 @@ func (b *hangDetectorBody) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// hangCause returns errNodeHung if a probe cancelled the request, and err otherwise.
+// hangCause returns the reason if a probe cancelled the request, and err otherwise.
 func hangCause(ctx context.Context, err error) error {
-	if errors.Is(context.Cause(ctx), errNodeHung) {
-		return errNodeHung
+	if cause := context.Cause(ctx); errors.Is(cause, errNodeHung) || errors.Is(cause, errNodeStale) {
+		return cause
 	}
 	return err
 }
 
-// probe cancels a request whose node hangs, and returns when the request ends.
-func (w *hangDetector) probe(ctx context.Context, at *url.URL, cancel context.CancelCauseFunc) {
+// probe cancels a request whose node hangs, or a long poll whose node is stale. It returns when the request ends.
+func (w *hangDetector) probe(ctx context.Context, at *url.URL, isPolling func() bool, cancel context.CancelCauseFunc) {
 	for wait := probeAfter; ctx.Err() == nil; wait = min(2*wait, probeMaxInterval) {
 		node, others := w.c.nodeOf(at)
 		if node == nil || len(others) == 0 {
 			return
 		}
-		if w.isHung(ctx, node, others) {
-			cancel(errNodeHung)
+
+		err := w.compare(ctx, node, others)
+		if errors.Is(err, errNodeHung) || errors.Is(err, errNodeStale) && isPolling() {
+			cancel(err)
 			return
 		}
 		_ = ctxtime.Sleep(ctx, wait)
 	}
 }
 
-// isHung reports whether another node responds while node does not.
-func (w *hangDetector) isHung(ctx context.Context, node *url.URL, others []*url.URL) bool {
+// compare returns errNodeHung or errNodeStale if another node is better than node, and otherwise nil.
+func (w *hangDetector) compare(ctx context.Context, node *url.URL, others []*url.URL) error {
 	begin := time.Now()
-	if !w.anyResponds(ctx, others) {
-		return false
+	other := w.firstResponse(ctx, others)
+	if other == nil {
+		return nil
 	}
+
 	probeCtx, cancel := context.WithTimeout(ctx, probeGrace+2*time.Since(begin))
 	defer cancel()
-	return !w.responds(probeCtx, node) && ctx.Err() == nil
+	own := probeHealth(probeCtx, w.next.RoundTrip, node)
+	switch {
+	case own == nil && ctx.Err() == nil:
+		return errNodeHung
+	case isStale(own) && isHealthy(other):
+		return errNodeStale
+	}
+	return nil
 }
 
-// anyResponds reports whether any of the nodes responds within probeTimeout.
-func (w *hangDetector) anyResponds(ctx context.Context, nodes []*url.URL) bool {
+// firstResponse probes the nodes, and returns the first response within probeTimeout, or nil.
+func (w *hangDetector) firstResponse(ctx context.Context, nodes []*url.URL) *http.Response {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	results := make(chan bool, len(nodes))
+	results := make(chan *http.Response, len(nodes))
 	for _, u := range nodes {
-		go func() { results <- w.responds(ctx, u) }()
+		go func() { results <- probeHealth(ctx, w.next.RoundTrip, u) }()
 	}
 	for range nodes {
-		if <-results {
-			return true
+		if resp := <-results; resp != nil {
+			return resp
 		}
 	}
-	return false
+	return nil
 }
 
-// responds reports whether a node responds, with any status.
-func (w *hangDetector) responds(ctx context.Context, base *url.URL) bool {
+// probeHealth returns the response of a node's health route, with the body closed, or nil if there is none.
+func probeHealth(ctx context.Context, send func(*http.Request) (*http.Response, error), base *url.URL) *http.Response {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base.JoinPath(healthPath).String(), http.NoBody)
 	if err != nil {
-		return false
+		return nil
 	}
-	resp, err := w.next.RoundTrip(req)
+	resp, err := send(req)
 	if err != nil {
-		return false
+		return nil
 	}
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxProblemBytes)) // so that the connection is reused
 	_ = resp.Body.Close()
-	return true
+	return resp
 }
 
 // nodeOf returns the node that serves u, or nil, and the other nodes.

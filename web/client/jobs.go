@@ -41,7 +41,7 @@ func (c *Client) fetchView(ctx context.Context, r request) (jobs.View, error) {
 
 // fetchJob makes one request of Job.
 func (c *Client) fetchJob(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error) {
-	r := request{method: http.MethodGet, path: "/v1/jobs/" + id.String(), query: waitQuery(wait), isLongPoll: wait > 0}
+	r := request{method: http.MethodGet, path: "/v1/jobs/" + id.String(), query: waitQuery(wait)}
 	return c.fetchView(ctx, r)
 }
 

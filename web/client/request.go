@@ -26,7 +26,6 @@ type request struct {
 	query        url.Values
 	header       http.Header
 	data         Data // nil: no body
-	isLongPoll   bool // the response may take as long as a long poll
 	isBlob       bool // the response is a blob of any size
 	isScan       bool // the request is costly, so each node is tried only once
 	isFollowUp   bool // the request submits only follow-ups, or uploads a file for one
@@ -35,6 +34,12 @@ type request struct {
 	mayLackRoute bool                       // the route is not yet known to exist; see needsContinue
 	oldNodes     []url.URL                  // nodes that lack the route
 	isOldNode    func(refusal error) bool   // recognizes a node that has the route but not the feature; may be nil
+}
+
+// pollWait returns how long the node may wait before it responds. It is 0 unless the request is a long poll.
+func (r *request) pollWait() time.Duration {
+	wait, _ := time.ParseDuration(r.query.Get("wait")) // 0 if absent
+	return min(wait, jobs.MaxWait)
 }
 
 // build returns the HTTP request for one node. The credential and the body may be empty.
@@ -87,7 +92,7 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 		return nil, context.Cause(ctx)
 	}
 	if err == nil {
-		c.lastGoodNode.Store(k.node())
+		c.lastGoodNode.Store(k.preferred)
 		return k.header, nil
 	}
 	if !k.isRefused || ctx.Err() != nil {
@@ -125,6 +130,8 @@ type call struct {
 
 	header    http.Header // header of the successful response
 	isRefused bool        // the latest attempt got a status other than 2xx
+	preferred *url.URL    // the node for the next call, by the latest response
+	isReread  bool        // a stale response was discarded; see request.readsJobs
 
 	nodeErrs []error               // the latest error of each node that gave no usable response
 	dataErr  atomic.Pointer[error] // error from reading request.data; never retried
@@ -153,7 +160,7 @@ func (c *Client) newCall(ctx context.Context, r request) (*call, error) {
 	if r.isScan {
 		k.rounds = 1
 	}
-	if r.isLongPoll {
+	if r.pollWait() > 0 {
 		k.http = c.longPollHTTP
 	}
 	var err error
@@ -179,13 +186,20 @@ func (k *call) attempt(ctx context.Context, node *url.URL) (retry, error) {
 			k.token, k.credential = token, token
 		}
 	}
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	req, err := k.newRequest(ctx, node)
 	if err != nil {
 		return noRetry, err
 	}
-	resp, err := k.http.Do(req)
+
+	resp, err := k.send(req, cancel)
 	if err == nil {
 		defer resp.Body.Close()
+		if k.turnsToPeer(ctx, resp) {
+			return retrySameNode, nil
+		}
 		if mayLackSpace(resp) {
 			k.http.CloseIdleConnections() // through a TCP balancer, they may all reach the same node
 		}
@@ -206,6 +220,38 @@ func (k *call) attempt(ctx context.Context, node *url.URL) (retry, error) {
 	}
 	k.header = resp.Header
 	return noRetry, nil
+}
+
+// errPollTimeout is the error of a long poll that a node has not answered, as when its disk has stalled.
+var errPollTimeout = fmt.Errorf("no response within %v after the end of the wait", responseTimeout)
+
+// send sends a request, and calls cancel if it is a long poll whose response does not begin in time.
+func (k *call) send(req *http.Request, cancel context.CancelCauseFunc) (*http.Response, error) {
+	if wait := k.request.pollWait(); wait > 0 {
+		timer := time.AfterFunc(wait+responseTimeout, func() { cancel(errPollTimeout) })
+		defer timer.Stop()
+	}
+	return k.http.Do(req)
+}
+
+// turnsToPeer chooses the node for the next call, and reports whether this call has moved there too. A read of jobs
+// moves once, because a command that makes only one call would otherwise never leave a stale node.
+func (k *call) turnsToPeer(ctx context.Context, resp *http.Response) bool {
+	if resp.StatusCode >= http.StatusInternalServerError { // the call fails over anyway
+		return false
+	}
+	k.preferred = k.c.preferredAfter(ctx, k.node(), resp)
+	if k.preferred == k.node() {
+		return false
+	}
+
+	k.c.lastGoodNode.Store(k.preferred)
+	peer := slices.Index(k.nodes, k.preferred)
+	if peer < 0 || k.isReread || !k.request.readsJobs() {
+		return false
+	}
+	k.nodeIndex, k.isReread = peer, true
+	return true
 }
 
 // mayLackSpace reports whether the node may have had no room for the request. If it refuses only a line of a batch, the
@@ -304,14 +350,14 @@ func (k *call) unreachableError() error {
 			name = k.c.urls[i]
 		}
 		parts = append(parts, "%s: %w")
-		args = append(args, redactURL(name), addHint(err))
+		args = append(args, redactURL(name), k.c.addHint(err))
 	}
 	return fmt.Errorf("%w: "+strings.Join(parts, "; "), args...)
 }
 
 // unreachableError returns ErrUnreachable with one error for all nodes.
 func (c *Client) unreachableError(err error) error {
-	return fmt.Errorf("%w: %s: %w", ErrUnreachable, c.redactedURLs(), addHint(err))
+	return fmt.Errorf("%w: %s: %w", ErrUnreachable, c.redactedURLs(), c.addHint(err))
 }
 
 // fetchJSONWithHeader performs a call whose response is JSON.

@@ -84,7 +84,7 @@ func (c *Client) Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results
 
 // fetchResults makes one request of Results.
 func (c *Client) fetchResults(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error) {
-	r := request{method: http.MethodGet, path: "/v1/results", query: pageQuery(q.After, q.Limit), isLongPoll: q.Wait > 0}
+	r := request{method: http.MethodGet, path: "/v1/results", query: pageQuery(q.After, q.Limit)}
 	if q.Wait > 0 {
 		r.query.Set("wait", q.Wait.String())
 	}

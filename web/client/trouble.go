@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"time"
 
 	"workmanager/jobs"
 )
@@ -30,7 +31,7 @@ func (t *Trouble) Unwrap() error { return t.Err }
 
 // addHint adds a hint to an error from net/http, and removes the method and URL, which the caller
 // already has and which may contain secrets.
-func addHint(err error) error {
+func (c *Client) addHint(err error) error {
 	u, ok := errors.AsType[*url.Error](err)
 	if !ok {
 		return err
@@ -48,7 +49,7 @@ func addHint(err error) error {
 	case errors.As(u.Err, &name):
 		return &Trouble{u.Err, "use a host name from the node's certificate, or add this name with 'workmanager init --out DIR --renew --node NAME=" + at.Hostname() + ",HOST', listing every existing HOST"}
 	case errors.As(u.Err, &invalid) && invalid.Reason == x509.Expired:
-		return &Trouble{u.Err, "check the clocks, or renew the certificate with 'workmanager init --out DIR --renew' on the machine that has ca.key; a proxy's certificate or an --api-cert comes from its own authority"}
+		return c.validityTrouble(invalid.Cert, u.Err)
 	case errors.Is(u.Err, http.ErrSchemeMismatch):
 		return &Trouble{fmt.Errorf("the server does not use TLS: %w", u.Err), "use http://, or start the node with --keys"}
 	}
@@ -59,6 +60,35 @@ func addHint(err error) error {
 		return &Trouble{u.Err, "check that a node is running there and that this is its --listen port; the --gossip port does not serve HTTP"}
 	}
 	return u.Err
+}
+
+// validityTrouble explains err, the rejection of a certificate outside its period of validity.
+func (c *Client) validityTrouble(cert *x509.Certificate, err error) *Trouble {
+	const foreign = "; a proxy's certificate or an --api-cert comes from its own authority"
+	if time.Now().Before(cert.NotBefore) {
+		err = fmt.Errorf("the certificate is not valid before %s: %w", cert.NotBefore.Format(time.RFC3339), err)
+		return &Trouble{err, "check the clocks of this machine and of the one that issued the certificate"}
+	}
+	if ca := c.rootOf(cert); ca != nil && time.Now().After(ca.NotAfter) {
+		err = fmt.Errorf("the CA certificate expired on %s: %w", ca.NotAfter.Format(time.DateOnly), err)
+		return &Trouble{err, "create new keys with 'workmanager init', restart both nodes with them, and use the new ca.crt" + foreign}
+	}
+
+	err = fmt.Errorf("the certificate expired on %s ('workmanager init --renew' renews a node's): %w", cert.NotAfter.Format(time.DateOnly), err)
+	return &Trouble{err, "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy node.crt and node.key to the node" + foreign}
+}
+
+// rootOf returns the trusted root that has issued an expired certificate, or nil. If both have expired, x509 reports only cert.
+func (c *Client) rootOf(cert *x509.Certificate) *x509.Certificate {
+	roots, err := c.roots()
+	if err != nil {
+		return nil
+	}
+	paths, err := cert.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: cert.NotAfter})
+	if err != nil {
+		return nil
+	}
+	return paths[0][len(paths[0])-1]
 }
 
 // describeProxy names the proxy for a URL and the responsible environment variable, or returns "".

@@ -303,7 +303,7 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 	defer cancel(nil)
 	var input *spool
 	var ticket string
-	r := request{method: http.MethodPost, path: "/v1/work", query: waitQuery(min(o.Wait, jobs.MaxWait)), isLongPoll: o.Wait > 0, isBlob: true}
+	r := request{method: http.MethodPost, path: "/v1/work", query: waitQuery(min(o.Wait, jobs.MaxWait)), isBlob: true}
 	r.query.Set("lease", o.Lease.String())
 	switch {
 	case kind != "" && o.Own:
