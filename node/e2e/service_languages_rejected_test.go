@@ -246,9 +246,9 @@ func forEachRejectingPair(t *testing.T, test func(t *testing.T, p *closedPair, e
 	}
 }
 
-// restartB stops node b until each client has warned.
+// restartB kills node b, and starts it once each client has warned.
 func (p *closedPair) restartB(clients ...*harness.Process) {
-	p.b.Stop()
+	p.b.Kill()
 	for _, client := range clients {
 		client.AwaitText(refusalWarning)
 	}
