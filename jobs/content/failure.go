@@ -12,10 +12,10 @@ import (
 // maxFailureTime is how long writes may fail before the directory counts as unwritable.
 const maxFailureTime = 10 * time.Second
 
-// diskError is a failure of the file system, other than a lack of space.
-type diskError struct{ error }
+// DiskError is a failure of the file system, other than a lack of space.
+type DiskError struct{ error }
 
-func (e diskError) Unwrap() error { return e.error }
+func (e DiskError) Unwrap() error { return e.error }
 
 // writeFailure is a period in which no file could be written. The zero value means that the last write succeeded.
 type writeFailure struct {
@@ -46,7 +46,7 @@ func (f *Files) TryWrite() {
 	f.mu.Unlock()
 
 	err := f.writeTrialFile(sum)
-	if errors.As(err, new(diskError)) {
+	if errors.As(err, new(DiskError)) {
 		f.recordWrite(sum, err)
 		return
 	}
@@ -78,6 +78,11 @@ func (f *Files) writeTrialFile(sum jobs.Value) error {
 
 // recordWrite records the outcome of writing the file of a blob. It ignores errors of the sender, and refusals.
 func (f *Files) recordWrite(sum jobs.Value, err error) {
+	isFailure := errors.As(err, new(DiskError))
+	if isFailure && !f.HasWriteFailed() {
+		f.opt.Log.Error("cannot write a blob file", "dir", f.dir, "err", err)
+	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -85,7 +90,7 @@ func (f *Files) recordWrite(sum jobs.Value, err error) {
 	if err == nil && f.failure.lasting == nil {
 		f.failure = writeFailure{}
 	}
-	if !errors.As(err, new(diskError)) {
+	if !isFailure {
 		return
 	}
 

@@ -132,12 +132,12 @@ func (f *Files) noSpaceError(r availableSpace, p purpose.Purpose, size int64) er
 	return jobs.Errorf(jobs.CodeDiskFull, "%s: %s; %s", problem, limit, help).Retry(diskFullRetryDelay)
 }
 
-// wrapDiskError returns a CodeDiskFull error if the disk is full, and otherwise a diskError.
+// wrapDiskError returns a CodeDiskFull error if the disk is full, and otherwise a DiskError.
 func wrapDiskError(operation string, err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return jobs.Errorf(jobs.CodeDiskFull, "the disk has no room for this upload: %v; free some space", withoutPath(err)).Retry(diskFullRetryDelay)
 	}
-	return diskError{fmt.Errorf("%s: %w", operation, withoutPath(err))}
+	return DiskError{fmt.Errorf("%s: %w", operation, withoutPath(err))}
 }
 
 // formatSize formats a size in binary units, rounding down so that a limit is never overstated.

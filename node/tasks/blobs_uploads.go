@@ -2,11 +2,13 @@ package tasks
 
 import (
 	"context"
+	"errors"
 	"io"
 	"path/filepath"
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/content"
 	"workmanager/jobs/store"
 )
 
@@ -17,16 +19,20 @@ import (
 const uploadTopic = "upload"
 
 func (b *Blobs) Receive(ctx context.Context, body io.Reader) (jobs.Upload, error) {
-	return asUpload(b.blobs.Upload(ctx, body, b.maxBytes))
+	return b.asUpload(b.blobs.Upload(ctx, body, b.maxBytes))
 }
 
 // ReceiveOutput receives the output of the lease that ticket identifies.
 func (b *Blobs) ReceiveOutput(ctx context.Context, ticket string, body io.Reader) (jobs.Upload, error) {
-	return asUpload(b.leases.UploadOutput(ctx, ticket, body, b.maxBytes))
+	return b.asUpload(b.leases.UploadOutput(ctx, ticket, body, b.maxBytes))
 }
 
-// asUpload keeps a nil pointer from becoming a non-nil interface.
-func asUpload(u *store.Upload, err error) (jobs.Upload, error) {
+// asUpload keeps a nil pointer from becoming a non-nil interface. Beside a peer, a failure of the file system is
+// temporary: the peer may be slow to accept the blob at first, and clients give up after an internal error.
+func (b *Blobs) asUpload(u *store.Upload, err error) (jobs.Upload, error) {
+	if errors.As(err, new(content.DiskError)) && b.pair.Connected() {
+		return nil, jobs.Errorf(jobs.CodeUnavailable, "this node cannot store the upload (%v); use the other node", err)
+	}
 	if err != nil {
 		return nil, err
 	}
