@@ -173,6 +173,9 @@ func (c *conformance) outcomes() {
 			outcome{action: "raise", argument: "snooze text", options: "retries=0", state: "queued", delayed: "snoozed", starts: 1},
 			outcome{action: "raise", argument: "snooze nonsense", options: retryOnce, state: "failed", reason: "soon", starts: 2})
 	}
+	if c.language == ".py" {
+		cases = append(cases, outcome{action: "raise", argument: "snooze in group", options: "retries=0", state: "queued", delayed: "snoozed", starts: 1})
+	}
 	var ids []string
 	for i, o := range cases {
 		ids = append(ids, c.add([]string{"a", "b"}[i%2], o.action, o.argument, o.options, o.input))

@@ -14,10 +14,20 @@ import (
 // TestClients_python runs the tests of gathered submits, headers, contexts, logging, asyncio, signals, forks and FakeClient.
 func TestClients_python(t *testing.T) {
 	tier.Long(t)
+	runPythonTests(t, "client_test.py")
+}
+
+// TestClients_pythonAsync runs the tests of the awaitable calls, values, exception groups and durations.
+func TestClients_pythonAsync(t *testing.T) {
+	tier.Long(t)
+	runPythonTests(t, "client_async.py")
+}
+
+func runPythonTests(t *testing.T, script string) {
 	t.Parallel()
 	harness.Need(t, false, "python3")
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
-	cmd := exec.CommandContext(t.Context(), "python3", "-B", "testdata/clients/client_test.py")
+	cmd := exec.CommandContext(t.Context(), "python3", "-B", "testdata/clients/"+script)
 	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+n.URL(""), "PYTHONPATH=../../web/clients")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

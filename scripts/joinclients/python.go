@@ -12,8 +12,8 @@ var python = language{
 	dir:    clientsDir + "/source/python",
 	output: "workmanager.py",
 	modules: []string{
-		"models", "errors", "encoding", "options", "hangs", "transport", "follow_ups", "batching", "bulk", "timer", "execution",
-		"signals", "leasing", "renewals", "worker", "handler_process", "client", "fake", "__init__",
+		"models", "errors", "encoding", "values", "options", "hangs", "transport", "follow_ups", "batching", "bulk", "timer", "execution",
+		"waiting", "awaiting", "signals", "leasing", "renewals", "worker", "handler_process", "client", "fake", "__init__",
 	},
 	comment:      "#",
 	separator:    "\n\n",

@@ -103,7 +103,7 @@ class Backend(BaseTaskBackend):
     def check(self, **kwargs: object) -> list[checks.CheckMessage]:
         """Report invalid settings, as errors only if every enqueue would fail. It makes no request."""
         messages = self._check_queues()
-        for validate in self._validate_submit_options, self._validate_retry_for, self._validate_client:
+        for validate in self._validate_submit_options, self._validate_client:
             try:
                 validate()
             except Exception as error:  # a setting may have any type
@@ -300,11 +300,6 @@ class Backend(BaseTaskBackend):
 
     def _validate_submit_options(self) -> None:
         private.check_submission("check", **self._select_options(_SUBMIT_OPTIONS))
-
-    def _validate_retry_for(self) -> None:
-        retry_for = self.options.get("retry_for", 0)
-        if not isinstance(retry_for, int | float):
-            raise ValueError(f"retry_for: {retry_for!r} is not a number of seconds; example: 5")
 
     def _validate_client(self) -> None:
         private.check_token(workmanager.Client(**self._select_options(_CLIENT_OPTIONS)))

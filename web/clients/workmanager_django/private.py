@@ -10,7 +10,7 @@ __version__ = "0.15.0"
 # The client's __version__ cannot replace this check: old copies lack it, and copies from a checkout share ours.
 # Client._urls and Client._retry_for exist only in an instance, and are older than these.
 _NAMES = """_HANDLER_FD _UNWIND_TIMEOUT _Described _HeaderSource _Request _append_cause _check_submission _decode_json
-    _new_key _new_submission Client._authorization Client._request Client._try_nodes
+    _new_key _new_submission _ungroup Client._authorization Client._request Client._try_nodes
     Attempt._is_logged Attempt._log_template Attempt._on_timeout Attempt._timeout_reason Attempt._timer"""
 
 
@@ -32,6 +32,7 @@ Described = workmanager._Described
 HeaderSource = workmanager._HeaderSource
 append_cause = workmanager._append_cause
 new_key = workmanager._new_key
+ungroup = workmanager._ungroup
 
 
 def check_submission(kind: str, data: object = None, **options: Any) -> None:

@@ -254,6 +254,7 @@ class _Execution:
         return {**self._call, "return_value": value}
 
     def _fail(self, error: BaseException, *, permanent: bool = False) -> NoReturn:
+        error = private.ungroup(error)
         self._error = error
         if isinstance(error, workmanager.Snooze):
             raise error

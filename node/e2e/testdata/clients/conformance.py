@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import ctypes
-import datetime
 import os
 import signal
 import stat
@@ -25,6 +24,13 @@ class UnprintableError(Exception):
         raise ValueError
 
 
+class BaseExceptionGroup(Exception):
+    """Like the backport for Python before 3.11, which the client knows by this name."""
+
+    def __init__(self, exceptions):
+        self.exceptions = exceptions
+
+
 ERRORS = {
     "plain": lambda: ValueError("bad input"),
     "empty": lambda: ValueError(""),
@@ -36,6 +42,7 @@ ERRORS = {
     "retry": lambda: workmanager.Retry("busy", after=3600),
     "snooze": lambda: workmanager.Snooze(3600),
     "snooze text": lambda: workmanager.Snooze("1h0.5m"),
+    "snooze in group": lambda: BaseExceptionGroup([workmanager.Snooze(0), workmanager.Snooze(3600)]),
     "snooze nonsense": lambda: workmanager.Snooze("soon"),
 }
 
@@ -126,7 +133,7 @@ def handle(job):
     if action == "raise":
         raise ERRORS[argument]()
     if action == "unencodable":
-        return {"sent": datetime.datetime.now(datetime.timezone.utc)}
+        return {"sent": object()}
     if action == "hang":
         time.sleep(3600)
     if action == "await":

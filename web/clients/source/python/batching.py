@@ -12,12 +12,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Generic, Protocol, TypeVar, cast
 from urllib.parse import urlencode
 
-from .encoding import _encode, _given, _new_key, _option_text, _segment
+from .encoding import _given, _new_key, _option_text, _segment
 from .errors import Error
 from .follow_ups import _FOLLOW_UP_HEADER, _take_follow_up
 from .models import Job, Submission
 from .options import _MAX_INTEGERS, _check_duration, _options_to_send
-from .transport import _RESPONSE_TIMEOUT, _decode_json, _Failure, _Node, _Request, _Transport
+from .transport import _RESPONSE_TIMEOUT, _cancellation, _decode_json, _Failure, _Node, _Request, _Transport
+from .values import _encode
 
 # Times are in seconds.
 _SLOW_FAILURE = 1.0  # gathered submits do not repeat a failure that took this long
@@ -108,6 +109,10 @@ class _SubmitCall:
         self.job: Job | None = None
         self.wakeup = threading.Lock()  # released once; a lock is cheaper than an Event
         self.wakeup.acquire()
+        self.cancelled: threading.Event | None = None  # of an awaitable call, once it is in its thread
+
+    def is_cancelled(self) -> bool:
+        return self.cancelled is not None and self.cancelled.is_set()
 
 
 def _batch_line(members: dict[str, Any], body: bytes) -> bytes:
@@ -144,6 +149,8 @@ class _Submitter:
         thread = threading.get_ident()
         if thread in self._threads:  # a signal handler must not wait for the call that it interrupted
             return
+
+        call.cancelled = _cancellation.get()
         try:
             self._threads.add(thread)
             with self._lock:
@@ -154,7 +161,7 @@ class _Submitter:
                 self._waiting.items.append(call)
                 self._appoint_leaders()
             call.wakeup.acquire(timeout=_MAX_GATHERING_WAIT)  # a signal handler may have suspended the leader
-            if call in self._leaders:
+            if call in self._leaders and not call.is_cancelled():
                 self._lead(call)
         finally:
             self._leave(call)
@@ -183,6 +190,8 @@ class _Submitter:
         with self._lock:
             batch = self._waiting.fill(leader) if leader.line and node.takes_batches else [leader]
             self._leaders[leader] = batch[1:]
+        batch[1:] = [call for call in batch[1:] if not call.is_cancelled()]
+
         reachability = self._transport.reachability()
         epoch = reachability.epoch
         started = time.monotonic()

@@ -11,17 +11,17 @@ import re
 import sys
 import threading
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, tzinfo
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Union, cast, overload
 
+from .awaiting import _Pools, _same_arguments
 from .batching import _MAX_GATHERED_INPUT, _SubmitCall, _Submitter
 from .bulk import _BulkSubmit
 from .encoding import (
     _base64,
     _duration,
-    _encode,
     _given,
     _job_path,
     _new_key,
@@ -29,12 +29,22 @@ from .encoding import (
     _segment,
     _timestamp,
     _to_json,
+    _to_seconds,
 )
 from .errors import Error, JobFailed, _reject_empty_time, log
-from .execution import Handler, _call_in_thread, _handlers, _LoopRunner, _NewRunner, _ThreadRunner, _WorkerConfig
+from .execution import (
+    Handler,
+    _call_in_thread,
+    _handlers,
+    _LoopRunner,
+    _NewRunner,
+    _Result,
+    _ThreadRunner,
+    _WorkerConfig,
+)
 from .follow_ups import _FOLLOW_UP_HEADER, _take_follow_up
 from .handler_process import _HandlerProcess
-from .models import Action, Duration, Filter, Job, Schedule, Submission, _HeadersFunction, _is_due
+from .models import Action, Duration, Filter, Job, Schedule, Submission, _HeadersFunction
 from .options import (
     _action_filter,
     _arg_list,
@@ -56,6 +66,8 @@ from .transport import (
     _Transport,
     _trim,
 )
+from .values import _encode
+from .waiting import _Wait
 from .worker import _Worker
 
 if TYPE_CHECKING:
@@ -67,7 +79,6 @@ if TYPE_CHECKING:
 # Times are in seconds.
 _POLL = 5.0  # the long poll for a job's end or the feed
 _ACTION_POLL = 0.25  # between requests for the progress of an action
-_SLOW_WAIT = 30.0  # wait() warns if no worker has taken a due job by then
 
 _DELAYED_STATES = ("retrying", "snoozed", "scheduled")
 _WAITING_STATES = (*_DELAYED_STATES, "held")  # of queued jobs; only filters have them
@@ -78,7 +89,7 @@ _JobList = Union[list[str], list[Job], list[Union[Job, str]], tuple[Union[Job, s
 
 
 class Client:
-    """A connection to a node or a pair. Threads and forked processes may share it.
+    """A connection to a node or a pair. Threads, event loops and forked processes may share it.
 
     nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in
     client.env. A node without a scheme uses https if there is a CA. A token "@FILE" is read from
@@ -95,7 +106,7 @@ class Client:
         *,
         token: str | None = None,
         ca: str | os.PathLike[str] | None = None,
-        retry_for: float = 30,
+        retry_for: Duration = 30,
         headers: _HeadersFunction | None = None,
     ) -> None:
         nodes = nodes or os.environ.get("WORKMANAGER_NODE") or "http://127.0.0.1:5000"
@@ -109,12 +120,13 @@ class Client:
             tls = _tls_context(ca_file, None if ca else os.environ.get("WORKMANAGER_CA_DATA"))
         token = _trim(os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token or "")
 
-        self._transport = _Transport(urls, tls, token, retry_for)
+        self._retry_for = _to_seconds(retry_for, "retry_for")
+        self._transport = _Transport(urls, tls, token, self._retry_for)
         self._urls = self._transport.urls  # for workmanager_django
-        self._retry_for = retry_for
         self._header_source = _HeaderSource(headers)
         # By process ID, ack and is_follow_up. A forked child must not wait for its parent's requests or locks.
         self._submitters: dict[tuple[int, object, bool], _Submitter] = {}
+        self._pools_by_pid: dict[int, _Pools] = {}
 
     def __enter__(self) -> Client:
         return self
@@ -196,30 +208,54 @@ class Client:
         """Return the current state of a job, given the job or its ID."""
         return cast(Job, self._json("GET", _job_path(job)))
 
-    def wait(self, job: Job | str, timeout: float | None = None) -> Job:
+    def wait(self, job: Job | str, timeout: Duration | None = None) -> Job:
         """Return the job once it has completed, failed or been cancelled, or raise TimeoutError."""
-        started = time.monotonic()
-        deadline = math.inf if timeout is None else started + timeout
-        warn_at = started + _SLOW_WAIT
+        wait = _Wait(self._transport, job, timeout)
         while True:
-            left = max(deadline - time.monotonic(), 0)
-            retry_for = min(left, self._retry_for)
-            current: Job = self._json("GET", _job_path(job), wait=min(left, _POLL), retry_for=retry_for)
-            if current["state"] not in ("queued", "leased"):
-                return current
-            if time.monotonic() >= deadline:
-                raise TimeoutError(f"job {current['id']} is still {current['state']} after {timeout} s")
-            if time.monotonic() >= warn_at and _is_due(current):
-                subject = f"{current.get('kind', '')} job".lstrip()  # a hash job has no kind
-                log.warning(f"no worker has taken the {subject} yet; see: workmanager job explain %s", current["id"])
-                warn_at = math.inf
+            if ended := wait.poll(_POLL):
+                return ended
 
-    def output(self, job: Job | str, timeout: float | None = None) -> bytes:
+    def output(self, job: Job | str, timeout: Duration | None = None) -> bytes:
         """Wait for a job and return its output, or raise JobFailed."""
-        ended = self.wait(job, timeout)
-        if ended["state"] != "completed":
-            raise JobFailed(ended)
-        return self._read_output(ended)
+        return self._output_of_ended(self.wait(job, timeout))
+
+    @_same_arguments(submit)
+    async def submit_async(self, kind: str, data: object = None, *, ack: str | None = None, **options: Any) -> Job:
+        """Like submit. Concurrent calls share requests, and have no order, even in a group.
+
+        A cancelled call makes no further try, but its job may exist, as after Unavailable.
+        """
+        deadline = time.monotonic() + self._retry_for
+        # Encode on the loop, since other tasks may change data as soon as this one waits.
+        call = _SubmitCall(self._listed_submission({"kind": kind, "data": data, **options}, ack))
+        return await self._run_in_pool(partial(self._send_submit, call, deadline))
+
+    async def submit_many_async(
+        self, jobs: Iterable[Mapping[str, Any]], *, ack: Literal["both", "local"] | None = None
+    ) -> list[Job]:
+        """Like submit_many. It reads jobs in a thread. After a cancellation, any of them may exist."""
+        return await self._run_in_pool(partial(self.submit_many, jobs, ack=ack))
+
+    async def get_async(self, job: Job | str) -> Job:
+        """Like get."""
+        return await self._run_in_pool(partial(self.get, job))
+
+    async def cancel_async(self, job: Job | str) -> Job:
+        """Like cancel, for one job."""
+        if isinstance(cast(object, job), (list, tuple, set, frozenset)):
+            raise TypeError("cancel_async takes one job; for a list, use asyncio.to_thread(queue.cancel, jobs)")
+        return await self._run_in_pool(partial(self._cancel_one, job))
+
+    async def wait_async(self, job: Job | str, timeout: Duration | None = None) -> Job:
+        """Like wait. Cancelling the call does not cancel the job.
+
+        Beyond 32 concurrent waits, one may return late: by its age, or by 10 ms for each of them if that is less.
+        """
+        return await self._await_end(job, timeout, lambda ended: ended)
+
+    async def output_async(self, job: Job | str, timeout: Duration | None = None) -> bytes:
+        """Like output. It waits as wait_async does."""
+        return await self._await_end(job, timeout, self._output_of_ended)
 
     def jobs(self, *, limit: int | None = None, **where: Unpack[Filter]) -> Iterator[Job]:
         """Yield the jobs that match a filter, or all jobs, oldest first."""
@@ -377,8 +413,8 @@ class Client:
         handler: Handler | None = None,
         *,
         concurrency: int = 1,
-        shutdown_timeout: float = 25,
-        lease: float = 30,
+        shutdown_timeout: Duration = 25,
+        lease: Duration = 30,
         name: str | None = None,
         stop: threading.Event | None = None,
         signals: bool = True,
@@ -409,7 +445,8 @@ class Client:
         Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
         shutdown_timeout, lease and name have no effect, and a process may call work only once.
         """
-        config = _WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals)
+        timeouts = _to_seconds(shutdown_timeout, "shutdown_timeout"), _to_seconds(lease, "lease")
+        config = _WorkerConfig(_handlers(kind, handler), concurrency, *timeouts, name, stop, signals)
         self._work_with(config)
 
     async def work_async(
@@ -418,8 +455,8 @@ class Client:
         handler: Handler | None = None,
         *,
         concurrency: int = 1,
-        shutdown_timeout: float = 25,
-        lease: float = 30,
+        shutdown_timeout: Duration = 25,
+        lease: Duration = 30,
         name: str | None = None,
         stop: asyncio.Event | threading.Event | None = None,
         signals: bool = True,
@@ -428,7 +465,8 @@ class Client:
 
         Cancelling the call cancels the running handlers and releases their jobs.
         """
-        config = _WorkerConfig(_handlers(kind, handler), concurrency, shutdown_timeout, lease, name, stop, signals)
+        timeouts = _to_seconds(shutdown_timeout, "shutdown_timeout"), _to_seconds(lease, "lease")
+        config = _WorkerConfig(_handlers(kind, handler), concurrency, *timeouts, name, stop, signals)
         await self._work_async_with(config)
 
     def _listed_submission(self, job: Mapping[str, Any], ack: str | None) -> Submission:
@@ -444,10 +482,11 @@ class Client:
         return _new_submission(**arguments)
 
     def _take_submission(self, submission: Submission) -> Job:
-        deadline = time.monotonic() + self._retry_for
-        call = _SubmitCall(submission)
+        return self._send_submit(_SubmitCall(submission), time.monotonic() + self._retry_for)
+
+    def _send_submit(self, call: _SubmitCall, deadline: float) -> Job:
         if len(call.request.body) <= _MAX_GATHERED_INPUT and self._transport.preferred.takes_batches is not False:
-            key = os.getpid(), submission.options.get("ack"), call.is_follow_up
+            key = os.getpid(), call.submission.options.get("ack"), call.is_follow_up
             submitter = self._submitters.get(key) or self._submitters.setdefault(key, _Submitter(self._transport))
             submitter.try_once(call)
         return self._finish_submit(call, deadline - time.monotonic())
@@ -458,6 +497,17 @@ class Client:
         if "headers" in call.submission.options:
             self._header_source.record(call.request.has_stored_headers)
         return job
+
+    def _pools(self) -> _Pools:
+        pid = os.getpid()  # a forked child has none of its parent's threads
+        return self._pools_by_pid.get(pid) or self._pools_by_pid.setdefault(pid, _Pools(self._retry_for))
+
+    async def _run_in_pool(self, function: Callable[[], _Result]) -> _Result:
+        return await self._pools().calls.run(function)
+
+    async def _await_end(self, job: Job | str, timeout: Duration | None, finish: Callable[[Job], _Result]) -> _Result:
+        pools = self._pools()
+        return await pools.wait(_Wait(self._transport, job, timeout, pools.may_warn), finish)
 
     def _apply_action(
         self, do: str, target: Job | str | _JobList | None, where: Filter, dry_run: bool, start: dict[str, str]
@@ -535,6 +585,11 @@ class Client:
         path = "/v1/schedules/" + _segment(name)
         request = _Request("PUT", path, {"owner": owner}, _to_json(spec).encode(), {"Content-Type": "application/json"})
         return cast(Schedule, _decode_json(self._try_nodes(request)))
+
+    def _output_of_ended(self, job: Job) -> bytes:
+        if job["state"] != "completed":
+            raise JobFailed(job)
+        return self._read_output(job)
 
     def _read_output(self, job: Job) -> bytes:
         return self._request("GET", _job_path(job) + "/output")

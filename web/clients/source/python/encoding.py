@@ -1,27 +1,22 @@
-"""Converts inputs, durations, times and paths to and from their form in the API."""
+"""Converts durations, times and paths to and from their form in the API."""
 
 from __future__ import annotations
 
 import base64
 import json
+import math
+import numbers
 import os
 import re
 import time
 from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import quote
 
 from .models import Duration, Job
 
 _UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
-
-
-class _Content(NamedTuple):
-    """An encoded input or output."""
-
-    body: bytes
-    media_type: str
 
 
 def _zero_if_negative(delay: Duration) -> Duration:
@@ -37,16 +32,6 @@ def _zero_if_negative(delay: Duration) -> Duration:
 
 
 _to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
-
-
-def _encode(value: object) -> _Content:
-    if value is None:
-        return _Content(b"", "application/octet-stream")
-    if isinstance(value, (bytes, bytearray, memoryview)):
-        return _Content(bytes(value), "application/octet-stream")
-    if isinstance(value, str):
-        return _Content(value.encode(), "text/plain; charset=utf-8")
-    return _Content(_to_json(value).encode(), "application/json")
 
 
 def _given(options: Mapping[str, Any]) -> dict[str, Any]:
@@ -81,6 +66,18 @@ def _parse_delay(delay: Duration, name: str = "delay") -> float:
     if len(text) > 100 or not re.fullmatch(f"(?:{term})+", text):
         raise ValueError(f"invalid {name} {text[:100]!r}; example: 10m")
     return sum(float(count) * _UNITS[unit] for count, unit in re.findall(term, text))
+
+
+def _to_seconds(value: object, name: str) -> float:
+    """Return the seconds of a duration that the client measures itself, or raise ValueError.
+
+    Unlike a node, it accepts negative and infinite numbers.
+    """
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, numbers.Real) and not math.isnan(value):
+        return float(value)
+    return _parse_delay(str(value), name)
 
 
 def _new_key() -> str:

@@ -7,6 +7,7 @@ import contextvars
 import inspect
 import json
 import logging
+import math
 import os
 import sys
 import threading
@@ -19,12 +20,13 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union, cast
 
-from .encoding import _base64, _Content, _duration, _encode, _parse_delay, _zero_if_negative
+from .encoding import _base64, _duration, _parse_delay, _zero_if_negative
 from .errors import Error, Permanent, Retry, Snooze, _describe_with_cause, _format_trace, _group_members, log
 from .follow_ups import _allow_follow_ups
 from .models import Duration
 from .options import _DAY, _check_kind
 from .timer import _Timer
+from .values import _Content, _encode
 
 if TYPE_CHECKING:
     import asyncio  # slow to import, so each function that needs it imports it
@@ -146,7 +148,7 @@ class _Call:
             result = self._context.run(self.handler, self.job)
         except BaseException as error:  # including sys.exit, which would silently end the thread
             _exit_if_forked(pid, error)
-            return error
+            return _ungroup(error)
         _exit_if_forked(pid, SystemExit())
         return result if inspect.isawaitable(result) else _encode_result(result)
 
@@ -215,7 +217,7 @@ async def _await_outcome(awaitable: Awaitable[object]) -> _Outcome:
         result = await awaitable
     except BaseException as error:
         _exit_if_forked(pid, error)
-        return error
+        return _ungroup(error)
     _exit_if_forked(pid, SystemExit())
     return _encode_result(result)
 
@@ -407,6 +409,28 @@ def _handlers(kind: str | Mapping[str, Handler], handler: Handler | None = None)
         if not callable(function):
             raise TypeError(f"the handler of {name} must be a function, not {type(function).__name__}")
     return handlers
+
+
+def _ungroup(error: BaseException) -> BaseException:
+    """Return the strictest member of an exception group that has only Snooze, Retry and Permanent, or else error."""
+    members = [_ungroup(member) for member in _group_members(error)]
+    if not members or not all(isinstance(member, (Snooze, Retry, Permanent)) for member in members):
+        return error
+    return max(members, key=_strictness)
+
+
+def _strictness(error: BaseException) -> tuple[int, float]:
+    """Order Snooze, Retry and Permanent, and equals by their delays."""
+    if isinstance(error, Permanent):
+        return 2, 0
+    rank, delay = (1, error.after) if isinstance(error, Retry) else (0, cast(Snooze, error).delay)
+    if delay is None:
+        return rank, -math.inf
+
+    try:
+        return rank, _delay_seconds(_zero_if_negative(delay))
+    except ValueError:  # a node will reject it, which no valid delay should hide
+        return rank, math.inf
 
 
 def _failure_report(error: BaseException) -> dict[str, Any]:

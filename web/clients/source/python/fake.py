@@ -11,11 +11,11 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from functools import partial
-from typing import Any, Literal, cast
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 from .batching import _SubmitCall
 from .client import _DELAYED_STATES, _WAITING_STATES, Client
-from .encoding import _Content, _encode, _new_key, _parse_delay
+from .encoding import _new_key, _parse_delay
 from .errors import _ERROR_GAP, _MIN_LONG_ERROR, Error, Snooze, _invalid, _truncate
 from .execution import (
     _MAX_RETRY_DELAY,
@@ -27,10 +27,11 @@ from .execution import (
     _failure_report,
     _handlers,
     _Outcome,
+    _Result,
     _ThreadRunner,
     _WorkerConfig,
 )
-from .models import Action, Job, Schedule, Submission, _HeadersFunction, _is_due
+from .models import Action, Duration, Job, Schedule, Submission, _HeadersFunction, _is_due
 from .options import (
     _MAX_PRIORITY,
     _check_grouping,
@@ -42,8 +43,14 @@ from .options import (
     _reject_invalid_delay,
     _start_delay,
 )
+from .values import _Content, _encode
+from .waiting import _Wait
+
+if TYPE_CHECKING:
+    import asyncio  # slow to import, so each function that needs it imports it
 
 _DEFAULT_RETRIES = 2
+_FAKE_POLL = 0.001  # seconds between looks at a job that another task or thread runs
 
 # A node's limits, which FakeClient enforces.
 _RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now"
@@ -94,9 +101,11 @@ class FakeClient(Client):
         self, handlers: Mapping[str, Handler] | None = None, *, headers: _HeadersFunction | None = None
     ) -> None:
         super().__init__("http://localhost", token="", headers=headers)  # never contacted
+        self._transport.preferred.takes_batches = False  # so that each submit reaches _finish_submit
         self.submitted: list[Submission] = []
         """The submissions that created a job, in order."""
         self._handlers = _handlers(handlers or {})
+        self._tasks: set[asyncio.Task[None]] = set()  # a loop has only weak references to them
         self._lock = threading.Lock()  # guards the fields below and the jobs
         self._idle_runners: list[_ThreadRunner] = []
         self._by_id: dict[str, _FakeJob] = {}
@@ -117,8 +126,9 @@ class FakeClient(Client):
     def get(self, job: Job | str) -> Job:
         return self._find(job).job.copy()
 
-    def wait(self, job: Job | str, timeout: float | None = None) -> Job:
+    def wait(self, job: Job | str, timeout: Duration | None = None) -> Job:
         """Run the job, after those that its group has before it. If it does not end, raise TimeoutError at once."""
+        _Wait(self._transport, job, timeout)  # validates the timeout
         entry = self._find(job)
         candidates = self._groups.get(entry.job.get("group"), [entry])
         while "finished_at" not in entry.job and (call := self._lease(candidates, self._handlers)):
@@ -162,7 +172,7 @@ class FakeClient(Client):
         return self._add(submission, _encode(submission.data).body)
 
     def _finish_submit(self, call: _SubmitCall, retry_for: float | None = None) -> Job:
-        """Store a job of submit_many, which sends each alone because no node has offered batches."""
+        """Store a job of submit_many or submit_async."""
         return self._add(call.submission, call.request.body)
 
     def _add(self, submission: Submission, body: bytes) -> Job:
@@ -374,17 +384,41 @@ class FakeClient(Client):
         self.drain()
 
     async def _work_async_with(self, config: _WorkerConfig) -> None:
-        import asyncio
-
         self._handlers.update(config.handlers)
         for call in self._due_calls(self._handlers):
-            try:
-                outcome = await asyncio.shield(call.run())  # run would take our cancellation for the handler's failure
-            except asyncio.CancelledError:
-                call.cancel()
-                self._finish(call, Snooze())
-                raise
-            self._finish(call, outcome)
+            await self._run_async(call)
+
+    async def _run_async(self, call: _Call) -> None:
+        import asyncio
+
+        try:
+            outcome = await asyncio.shield(call.run())  # run would take our cancellation for the handler's failure
+        except asyncio.CancelledError:
+            call.cancel()
+            self._finish(call, Snooze())
+            raise
+        self._finish(call, outcome)
+
+    async def _run_in_pool(self, function: Callable[[], _Result]) -> _Result:
+        return function()  # so that submitted has the order of the calls
+
+    async def _await_end(self, job: Job | str, timeout: Duration | None, finish: Callable[[Job], _Result]) -> _Result:
+        """Like wait, but run the handlers on the caller's loop. The timeout applies to those that others run."""
+        import asyncio
+
+        wait, entry = _Wait(self._transport, job, timeout), self._find(job)
+        candidates = self._groups.get(entry.job.get("group"), [entry])
+        while "finished_at" not in entry.job:
+            if call := self._lease(candidates, self._handlers):
+                task = asyncio.create_task(self._run_async(call))
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
+                await asyncio.shield(task)  # cancelling a wait leaves the job alone
+            elif wait.seconds_left() and any(other.call for other in candidates):
+                await asyncio.sleep(_FAKE_POLL)
+            else:
+                break
+        return finish(self.wait(job))
 
     def _request(self, method: str, path: str) -> bytes:
         raise Error(f"FakeClient does not support {method} {path}")

@@ -19,7 +19,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, Union
 
-from .encoding import _Content, _decode_arg, _parse_delay, _to_json
+from .encoding import _decode_arg, _parse_delay, _to_json
 from .errors import Error, Snooze, log
 from .execution import (
     _TICK,
@@ -36,6 +36,7 @@ from .execution import (
 )
 from .timer import _TimerState
 from .transport import _LARGE_BODY
+from .values import _Content
 
 # Under --handlers the worker prints failures, so logging must not print them as its last resort.
 _handler_process_log = log.getChild("handlers")

@@ -10,9 +10,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, cast
 
-from .encoding import _duration, _encode, _given, _option_text, _parse_delay, _segment, _timestamp, _zero_if_negative
+from .encoding import _duration, _given, _option_text, _parse_delay, _segment, _timestamp, _zero_if_negative
 from .errors import _describe, _invalid, log
 from .models import Duration, Filter, Job, Submission, _HeadersFunction
+from .values import _encode
 
 # A node's limits, which FakeClient enforces.
 _DAY = 86400

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import contextvars
 import http.client
 import ipaddress
 import json
@@ -36,6 +37,19 @@ _TEMPORARY_STATUSES = (408, 429, 502, 503, 504)
 _NODE_STATUSES = (401, 405, 421, 500, 507)  # waiting does not help, but the other node may
 
 _STALE_HEADER = "Workmanager-Stale"  # the node is behind its peer, because it cannot store
+
+# In the thread of an awaitable call, the event that is set when nothing awaits the call any more.
+_cancellation: contextvars.ContextVar[threading.Event | None] = contextvars.ContextVar("cancellation", default=None)
+
+
+def _sleep_unless_cancelled(seconds: float = 0) -> None:
+    """Sleep, but raise Unavailable as soon as the current call is cancelled."""
+    cancelled = _cancellation.get()
+    if cancelled is None:
+        if seconds:
+            time.sleep(seconds)
+    elif cancelled.wait(seconds):
+        raise Unavailable("the call was cancelled")
 
 
 @dataclass
@@ -202,7 +216,7 @@ class _Transport:
     def __init__(self, urls: list[str], tls: ssl.SSLContext | None, token: str, retry_for: float) -> None:
         self._nodes = [_Node(url, tls) for url in urls]
         self._token = token
-        self._retry_for = retry_for
+        self.retry_for = retry_for
         self._next_stale_probe = -math.inf
         self.urls = frozenset(urls)
         self.preferred = self._nodes[0]  # the node that is tried first
@@ -219,7 +233,7 @@ class _Transport:
         """Send a request to each node in turn until one accepts it."""
         if len(request.body) >= _LARGE_BODY:
             timeout *= 3  # the node copies the body to its peer before it responds
-        deadline = time.monotonic() + (self._retry_for if retry_for is None else retry_for)
+        deadline = time.monotonic() + (self.retry_for if retry_for is None else retry_for)
         backoff = 0.1
         reachability = self.reachability()
         while True:
@@ -250,12 +264,13 @@ class _Transport:
             delay = max(backoff * random.uniform(0.5, 1), *(failure.retry_after for failure in failures))
             if not isinstance(error, Unavailable) or time.monotonic() + delay > deadline:
                 raise error
-            time.sleep(delay)
+            _sleep_unless_cancelled(delay)
             backoff = min(backoff * 2, 5)
             timeout = min(timeout * 2, 60)  # the nodes may be slow rather than frozen
 
     def send(self, node: _Node, request: _Request, timeout: float) -> Any:
         """Try a request once, at one node."""
+        _sleep_unless_cancelled()
         probe = partial(self._probe_nodes, node) if request.may_probe and len(self._nodes) > 1 else None
         try:
             result = node.request(request, self.authorization(), timeout, probe)

@@ -16,7 +16,7 @@ from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
 from .batching import _batch_request, _line_error, _LineQueue
-from .encoding import _base64, _Content, _segment
+from .encoding import _base64, _segment
 from .errors import Error, Unavailable, log
 from .execution import (
     _MAX_INLINE_OUTPUT,
@@ -36,6 +36,7 @@ from .execution import (
 from .leasing import _LEASE_POLL, _KindRotation, _Lease, _new_lease, _Report
 from .renewals import _Renewals
 from .transport import _TEMPORARY_STATUSES, _parse_object, _Request
+from .values import _Content
 
 if TYPE_CHECKING:
     from .client import Client

@@ -73,12 +73,22 @@ def fail(how, record=False):
             sys.exit()
         case "permanent":
             raise workmanager.Permanent("no such user")
+        case "group":
+            raise ExceptionGroup("tasks", [workmanager.Snooze(), caught(workmanager.Permanent("no such user"))])
         case "retry":
             raise workmanager.Retry("ż" * 2000, 0.01)
         case "datetime":
             return datetime.now()
         case "nan":
             return float("nan")
+
+
+def caught(error):
+    """Return an error with a traceback."""
+    try:
+        raise error
+    except Exception:
+        return error
 
 
 @task
@@ -106,6 +116,9 @@ def flaky(context):
 async def snooze(context):
     if context.attempt == 1:
         raise workmanager.Snooze(0.1)
+    if context.attempt == 2:
+        async with asyncio.TaskGroup():
+            raise workmanager.Snooze(0.1)
     return context.attempt
 
 

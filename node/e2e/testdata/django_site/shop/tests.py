@@ -315,7 +315,7 @@ class CheckTests(SimpleTestCase):
             ({"OPTIONS": {"retries": 101}}, "E001", "retries"),
             ({"OPTIONS": {"timeout": "soon"}}, "E001", "timeout"),
             ({"OPTIONS": {"ack": "all"}}, "E001", "ack"),
-            ({"OPTIONS": {"retry_for": "5s"}}, "E001", "retry_for"),
+            ({"OPTIONS": {"retry_for": "soon"}}, "E001", "retry_for"),
             ({"OPTIONS": {"nodes": "ftp://localhost"}}, "E001", "invalid node URL"),
             ({"OPTIONS": {"token": "a\nb"}}, "E001", "invalid token"),
             ({"QUEUES": ["a b"]}, "E001", "invalid queue name"),
@@ -360,6 +360,7 @@ class ResultTests(TransactionTestCase):
             ("default", "stock", tasks.OutOfStock, "left"),
             ("default", "exit", SystemExit, "SystemExit"),
             ("retrying", "permanent", workmanager.Permanent, "no such user"),
+            ("retrying", "group", workmanager.Permanent, "no such user"),
             ("retrying", "datetime", TypeError, "cannot be encoded"),
             ("retrying", "nan", ValueError, "cannot be encoded"),
         ]:
@@ -397,7 +398,7 @@ class ResultTests(TransactionTestCase):
 
     def test_snooze_is_an_attempt_without_an_error(self):
         result = finished(tasks.snooze.enqueue())
-        self.assertEqual((result.return_value, result.attempts, result.errors), (2, 2, []))
+        self.assertEqual((result.return_value, result.attempts, result.errors), (3, 3, []))
 
     def test_cancelled_job_has_failed(self):
         result = unserved.enqueue(1)

@@ -29,9 +29,9 @@ class Command(BaseCommand):
         )
         parser.add_argument(
             "--shutdown-timeout",
-            type=float,
+            type=_number_or_text,
             default=25,
-            help="the seconds that running tasks get after a signal (default: %(default)s)",
+            help="the time that running tasks get after a signal, such as 25 or 2m (default: %(default)s)",
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -54,6 +54,14 @@ class Command(BaseCommand):
                 )
         except (ImproperlyConfigured, InvalidTask, ValueError, workmanager.Error) as error:
             raise CommandError(error) from error
+
+
+def _number_or_text(text: str) -> float | str:
+    """Convert a number, which may be negative or infinite. The client parses any other duration."""
+    try:
+        return float(text)
+    except ValueError:
+        return text
 
 
 def _select_kinds(backend: Backend, queues: list[str]) -> list[str]:

@@ -1,0 +1,56 @@
+"""Polls for the end of a job."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from typing import cast
+
+from .encoding import _job_path, _to_seconds
+from .errors import log
+from .models import Duration, Job, _is_due
+from .transport import _decode_json, _Request, _Transport
+
+_SLOW_WAIT = 30.0  # a wait warns if no worker has taken a due job after that many seconds
+
+
+class _Wait:
+    """One call of wait or wait_async."""
+
+    def __init__(
+        self,
+        transport: _Transport,
+        job: Job | str,
+        timeout: Duration | None,
+        may_warn: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._transport = transport
+        self._path = _job_path(job)
+        self._may_warn = may_warn
+        self.timeout = math.inf if timeout is None else _to_seconds(timeout, "timeout")
+        self.started = time.monotonic()
+        self.has_ended = False
+        self._warn_at = self.started + _SLOW_WAIT
+
+    def seconds_left(self) -> float:
+        return max(self.started + self.timeout - time.monotonic(), 0)
+
+    def poll(self, seconds: float) -> Job | None:
+        """Return the job if it ends within seconds. Raise TimeoutError once the timeout has passed."""
+        left = self.seconds_left()
+        request = _Request("GET", self._path, wait=min(left, seconds))
+        content = self._transport.request(request, retry_for=min(left, self._transport.retry_for))
+        job = cast(Job, _decode_json(content))
+        if job["state"] not in ("queued", "leased"):
+            self.has_ended = True
+            return job
+        if not self.seconds_left():
+            raise TimeoutError(f"job {job['id']} is still {job['state']} after {self.timeout:g} s")
+
+        if time.monotonic() >= self._warn_at and _is_due(job):
+            self._warn_at = math.inf
+            if self._may_warn():
+                subject = f"{job.get('kind', '')} job".lstrip()  # a hash job has no kind
+                log.warning(f"no worker has taken the {subject} yet; see: workmanager job explain %s", job["id"])
+        return None
