@@ -25,6 +25,13 @@ func TestClients_javaScriptInProduction(t *testing.T) {
 	runJavaScriptTests(t, "client_production.test.mjs")
 }
 
+// TestClients_javaScriptDurations runs the tests of the options that take seconds.
+func TestClients_javaScriptDurations(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	runJavaScriptTests(t, "client_durations.test.mjs")
+}
+
 // runJavaScriptTests runs a file of testdata/clients against a new node.
 func runJavaScriptTests(t *testing.T, file string) {
 	t.Helper()

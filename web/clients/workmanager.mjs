@@ -295,8 +295,8 @@ import { inspect, types } from "node:util";
 /**
  * @typedef {object} WorkOptions
  * @property {number} [concurrency] The maximum number of running handlers; 1 by default.
- * @property {number} [shutdownTimeout] How long running handlers may continue after a stop; 25 by default.
- * @property {number} [lease] If the process dies, other workers get its jobs within this time; 30 by default.
+ * @property {Duration} [shutdownTimeout] How long running handlers may continue after a stop; 25 by default.
+ * @property {Duration} [lease] If the process dies, other workers get its jobs within this time; 30 by default.
  * @property {string} [name] The worker's name; by default the host name and the process ID.
  * @property {AbortSignal} [signal] Stops the worker, as SIGTERM does.
  * @property {boolean} [signals] Whether the worker handles SIGTERM and SIGINT; true by default.
@@ -590,6 +590,20 @@ function signedSeconds(delay) {
   } catch {
     return NaN;
   }
+}
+
+/**
+ * Returns the seconds of an option that the client itself applies, or throws. They may be negative or infinite.
+ * @param {string} name
+ * @param {Duration} value
+ * @returns {number}
+ */
+function optionSeconds(name, value) {
+  if (value === null) return value; // as in earlier releases: 0, or for a lease the node's default
+
+  const seconds = typeof value === "string" ? signedSeconds(value) : value;
+  if (typeof seconds === "number" && !Number.isNaN(seconds)) return seconds;
+  throw new RangeError(`invalid ${name} ${inspect(value)}; give seconds, or a string such as "10m"`);
 }
 
 /**
@@ -2278,10 +2292,11 @@ function workerConfig(args) {
     throw new RangeError(`concurrency must be an integer of at least 1, not ${inspect(concurrency)}`);
   }
   const defaultName = `${hostname().slice(0, 80)}-${process.pid}`.replace(/[^!-~]/g, "_");
-  const settings = { concurrency, lease, name: name || defaultName };
+  const settings = { concurrency, lease: optionSeconds("lease", lease), name: name || defaultName };
   // In a handler, this has the worker's settings, as in earlier releases.
   for (const [kind, handler] of handlers) handlers.set(kind, handler.bind({ kind, handler, ...settings }));
-  return { handlers, ...settings, shutdownTimeout, signal, signals, onError, context: captureContext() };
+  const shutdown = { shutdownTimeout: optionSeconds("shutdownTimeout", shutdownTimeout), signal, signals };
+  return { handlers, ...settings, ...shutdown, onError, context: captureContext() };
 }
 
 /**
@@ -3393,13 +3408,14 @@ export class Client {
    * @param {string | string[]} [options.nodes]
    * @param {string} [options.token] "@FILE" is read from that file for each request.
    * @param {string} [options.ca] The path of the CA certificate.
-   * @param {number} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
+   * @param {Duration} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
    * @param {(message: string) => void} [options.warn] Gets warnings, which by default go to stderr.
    * @param {() => JobHeaders | undefined} [options.headers] Returns the headers of each submit, in the caller's async
    *   context. If it fails, the job is stored without them.
    */
   constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
     rejectUnknown(unknown);
+    retryFor = optionSeconds("retryFor", retryFor);
     nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
     const urls = [nodes].flat().flatMap(splitNodes);
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
@@ -3453,11 +3469,13 @@ export class Client {
   /**
    * Returns the job once it has completed, failed or been cancelled. At the timeout it throws a TimeoutError.
    * @param {Job | string} job
-   * @param {{timeout?: number, signal?: AbortSignal}} [options]
+   * @param {{timeout?: Duration, signal?: AbortSignal}} [options]
    * @returns {Promise<Job>}
    */
   async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
     rejectUnknown(unknown);
+    timeout = optionSeconds("timeout", timeout);
+
     const deadline = now() + timeout;
     let warnAt = now() + SLOW_WAIT;
     for (;;) {
@@ -3477,7 +3495,7 @@ export class Client {
   /**
    * Waits for a job and returns its output, or throws JobFailed.
    * @param {Job | string} job
-   * @param {{timeout?: number, signal?: AbortSignal}} [options]
+   * @param {{timeout?: Duration, signal?: AbortSignal}} [options]
    * @returns {Promise<Buffer>}
    */
   async output(job, options = {}) {
@@ -4016,6 +4034,7 @@ export class FakeClient extends Client {
    * @type {Client["wait"]}
    */
   async wait(job, options = {}) {
+    optionSeconds("timeout", options.timeout ?? Infinity);
     options.signal?.throwIfAborted();
     const entry = this.#find(job);
     while (!entry.job.finished_at) {

@@ -4,7 +4,7 @@ import process from "node:process";
 
 import { newSubmission, Submitter } from "./batching.mjs";
 import { bulkCalls, BulkSubmit } from "./bulk.mjs";
-import { isDue, jobPath, newKey, now, segment, sleep } from "./encoding.mjs";
+import { isDue, jobPath, newKey, now, optionSeconds, segment, sleep } from "./encoding.mjs";
 import { JobFailed, jobLabel, timeoutError, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
 import { FOLLOW_UP, takeFollowUp } from "./follow_ups.mjs";
@@ -25,7 +25,7 @@ import { splitNodes, Transport } from "./transport.mjs";
 import { Worker } from "./worker.mjs";
 
 /** @import { Buffer } from "node:buffer" */
-/** @import { Action, ActionOptions, Filter, FilterArgument, Handler, Handlers, Job } from "./models.mjs" */
+/** @import { Action, ActionOptions, Duration, Filter, FilterArgument, Handler, Handlers, Job } from "./models.mjs" */
 /** @import { JobHeaders, RescheduleOptions, Schedule, ScheduleOptions, SubmitArguments } from "./models.mjs" */
 /** @import { NewJob, SubmitOptions, WorkOptions } from "./models.mjs" */
 /** @import { FilterParams, Start } from "./options.mjs" */
@@ -67,13 +67,14 @@ export class Client {
    * @param {string | string[]} [options.nodes]
    * @param {string} [options.token] "@FILE" is read from that file for each request.
    * @param {string} [options.ca] The path of the CA certificate.
-   * @param {number} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
+   * @param {Duration} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
    * @param {(message: string) => void} [options.warn] Gets warnings, which by default go to stderr.
    * @param {() => JobHeaders | undefined} [options.headers] Returns the headers of each submit, in the caller's async
    *   context. If it fails, the job is stored without them.
    */
   constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
     rejectUnknown(unknown);
+    retryFor = optionSeconds("retryFor", retryFor);
     nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
     const urls = [nodes].flat().flatMap(splitNodes);
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
@@ -127,11 +128,13 @@ export class Client {
   /**
    * Returns the job once it has completed, failed or been cancelled. At the timeout it throws a TimeoutError.
    * @param {Job | string} job
-   * @param {{timeout?: number, signal?: AbortSignal}} [options]
+   * @param {{timeout?: Duration, signal?: AbortSignal}} [options]
    * @returns {Promise<Job>}
    */
   async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
     rejectUnknown(unknown);
+    timeout = optionSeconds("timeout", timeout);
+
     const deadline = now() + timeout;
     let warnAt = now() + SLOW_WAIT;
     for (;;) {
@@ -151,7 +154,7 @@ export class Client {
   /**
    * Waits for a job and returns its output, or throws JobFailed.
    * @param {Job | string} job
-   * @param {{timeout?: number, signal?: AbortSignal}} [options]
+   * @param {{timeout?: Duration, signal?: AbortSignal}} [options]
    * @returns {Promise<Buffer>}
    */
   async output(job, options = {}) {

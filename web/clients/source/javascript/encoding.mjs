@@ -40,6 +40,20 @@ export function signedSeconds(delay) {
 }
 
 /**
+ * Returns the seconds of an option that the client itself applies, or throws. They may be negative or infinite.
+ * @param {string} name
+ * @param {Duration} value
+ * @returns {number}
+ */
+export function optionSeconds(name, value) {
+  if (value === null) return value; // as in earlier releases: 0, or for a lease the node's default
+
+  const seconds = typeof value === "string" ? signedSeconds(value) : value;
+  if (typeof seconds === "number" && !Number.isNaN(seconds)) return seconds;
+  throw new RangeError(`invalid ${name} ${inspect(value)}; give seconds, or a string such as "10m"`);
+}
+
+/**
  * Returns an input or output as bytes, with its media type.
  * @param {unknown} value
  * @returns {Promise<{body: Buffer, type: string}>}

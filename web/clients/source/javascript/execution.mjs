@@ -6,7 +6,7 @@ import { hostname } from "node:os";
 import process from "node:process";
 import { inspect } from "node:util";
 
-import { decodeArg, encode, signedSeconds } from "./encoding.mjs";
+import { decodeArg, encode, optionSeconds, signedSeconds } from "./encoding.mjs";
 import {
   describe,
   describeWithCause,
@@ -61,10 +61,11 @@ export function workerConfig(args) {
     throw new RangeError(`concurrency must be an integer of at least 1, not ${inspect(concurrency)}`);
   }
   const defaultName = `${hostname().slice(0, 80)}-${process.pid}`.replace(/[^!-~]/g, "_");
-  const settings = { concurrency, lease, name: name || defaultName };
+  const settings = { concurrency, lease: optionSeconds("lease", lease), name: name || defaultName };
   // In a handler, this has the worker's settings, as in earlier releases.
   for (const [kind, handler] of handlers) handlers.set(kind, handler.bind({ kind, handler, ...settings }));
-  return { handlers, ...settings, shutdownTimeout, signal, signals, onError, context: captureContext() };
+  const shutdown = { shutdownTimeout: optionSeconds("shutdownTimeout", shutdownTimeout), signal, signals };
+  return { handlers, ...settings, ...shutdown, onError, context: captureContext() };
 }
 
 /**

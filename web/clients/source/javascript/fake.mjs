@@ -6,7 +6,7 @@ import { inspect } from "node:util";
 
 import { bulkCalls } from "./bulk.mjs";
 import { Client, DELAYED_STATES, fakeAccess, WAITING_STATES } from "./client.mjs";
-import { encode, isDue, parseDelay, segment } from "./encoding.mjs";
+import { encode, isDue, optionSeconds, parseDelay, segment } from "./encoding.mjs";
 import {
   ERROR_GAP,
   invalid,
@@ -235,6 +235,7 @@ export class FakeClient extends Client {
    * @type {Client["wait"]}
    */
   async wait(job, options = {}) {
+    optionSeconds("timeout", options.timeout ?? Infinity);
     options.signal?.throwIfAborted();
     const entry = this.#find(job);
     while (!entry.job.finished_at) {

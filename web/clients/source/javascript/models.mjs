@@ -264,8 +264,8 @@
 /**
  * @typedef {object} WorkOptions
  * @property {number} [concurrency] The maximum number of running handlers; 1 by default.
- * @property {number} [shutdownTimeout] How long running handlers may continue after a stop; 25 by default.
- * @property {number} [lease] If the process dies, other workers get its jobs within this time; 30 by default.
+ * @property {Duration} [shutdownTimeout] How long running handlers may continue after a stop; 25 by default.
+ * @property {Duration} [lease] If the process dies, other workers get its jobs within this time; 30 by default.
  * @property {string} [name] The worker's name; by default the host name and the process ID.
  * @property {AbortSignal} [signal] Stops the worker, as SIGTERM does.
  * @property {boolean} [signals] Whether the worker handles SIGTERM and SIGINT; true by default.
