@@ -1,7 +1,8 @@
-"""The load for our Python client, and for Celery on either broker. sides.py starts it, and describes its protocol."""
+"""The load for our Python client, arq, and Celery on either broker. sides.py starts it, and describes its protocol."""
 
 from __future__ import annotations
 
+import asyncio
 import importlib
 import itertools
 import json
@@ -11,13 +12,17 @@ import statistics
 import sys
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+if TYPE_CHECKING:
+    from workmanager import Client
 
 KIND = "small"
 SUBMITTERS = 32
+ASYNC_SUBMITTERS = 64
 CONCURRENCY = 50
 CELERY_PROCESSES = 2
 LATENCY_SOCKET = "latency.sock"  # in the measurement's directory
@@ -40,11 +45,15 @@ def notify_sender(_: object) -> None:
         sender.sendto(b".", LATENCY_SOCKET)
 
 
-def open_workmanager(settings: dict[str, Any]) -> Library:
+def new_client(settings: dict[str, Any]) -> Client:
     sys.path.insert(0, settings["path"])
     import workmanager
 
-    client = workmanager.Client(settings["url"])
+    return workmanager.Client(settings["url"])
+
+
+def open_workmanager(settings: dict[str, Any]) -> Library:
+    client = new_client(settings)
     return Library(
         submit=lambda data: client.submit(KIND, data),
         submit_many=lambda inputs: client.submit_many({"kind": KIND, "data": data} for data in inputs),
@@ -95,6 +104,24 @@ def submit_each(library: Library, inputs: list[object], threads: int) -> None:
         list(pool.map(submit_share, range(threads)))
 
 
+async def measure_async(settings: dict[str, Any], inputs: list[object], warm_up: int) -> None:
+    submit: Callable[[str, object], Awaitable[object]]
+    if settings["library"] == "arq":
+        arq = importlib.import_module("arq")  # mypy runs without arq
+        pool = await arq.create_pool(arq.connections.RedisSettings.from_dsn(settings["url"]))
+        submit = pool.enqueue_job
+    else:
+        submit = new_client(settings).submit_async
+
+    async def submit_all(remaining: Iterator[object]) -> None:
+        for data in remaining:
+            await submit(KIND, data)
+
+    for share in iter(inputs[:warm_up]), iter(inputs[warm_up:]):
+        await asyncio.gather(*(submit_all(share) for _ in range(ASYNC_SUBMITTERS)))
+        report()
+
+
 def measure_latency(library: Library, inputs: list[object], warm_up: int) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as receiver:
         receiver.bind(LATENCY_SOCKET)
@@ -118,15 +145,24 @@ def report(**figures: float) -> None:
     sys.stdin.readline()
 
 
+def read_inputs(settings: dict[str, Any]) -> list[object]:
+    with open(settings["inputs"]) as lines:
+        return [json.loads(line) for line in itertools.islice(lines, settings["warm_up"] + settings["jobs"])]
+
+
 def main() -> None:
     settings = json.loads(Path(sys.argv[1]).read_text())
+    warm_up = settings["warm_up"]
+    if settings["workload"] == "async":
+        asyncio.run(measure_async(settings, read_inputs(settings), warm_up))
+        return
+
     library = open_celery(settings) if settings["library"] == "celery" else open_workmanager(settings)
     if settings["workload"] == "drain":
         library.work()
         return
-    warm_up = settings["warm_up"]
-    with open(settings["inputs"]) as lines:
-        inputs = [json.loads(line) for line in itertools.islice(lines, warm_up + settings["jobs"])]
+
+    inputs = read_inputs(settings)
     if settings["workload"] == "latency":
         measure_latency(library, inputs, warm_up)
         return

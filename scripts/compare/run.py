@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Measures this checkout beside BullMQ, Celery, River and other commits, in interleaved rounds.
+"""Measures this checkout beside BullMQ, Celery, arq, River and other commits, in interleaved rounds.
 
 Each measurement starts new servers on loopback, in a temporary directory. Every server syncs
 each commit, and handlers do nothing unless the part says so. Inputs are distinct JSON objects of
@@ -10,7 +10,7 @@ A drain ends when the server has every completion. Redis runs with "appendfsync 
 PostgreSQL with its defaults. Celery has two prefork processes, a prefetch of 50 and acks_late,
 and stores no results. In the celery- parts, our side is the same Celery application with a node
 as its broker, whose store holds 300 revocations (times --scale).
-River has a FetchCooldown of 1 ms.
+River has a FetchCooldown of 1 ms. py-async leaves out a commit that lacks submit_async.
 
 In js-submit-pair, Redis has a replica that also syncs each write, and a submit ends when "WAIT 1"
 has confirmed it. BullMQ's workers do not wait for a replica, so only submits are compared.
@@ -79,6 +79,7 @@ def list_parts() -> Iterator[Part]:
 
     py = partial(Part, language="py", jobs=5000, warm_up=1000, peers=("Celery",))
     yield py("py-submit", workload="submit", summary="submits from 32 threads")
+    yield py("py-async", workload="async", peers=("arq",), summary="64 concurrent awaited submits")
     yield py("py-single", workload="single", jobs=2000, warm_up=500, summary="one submit at a time, mean")
     yield py("py-drain", workload="drain", summary="drain with 50 threads; Celery has two processes")
     yield py("py-handlers", workload="handlers", summary="drain with two handler processes")
@@ -134,7 +135,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Part]]:
     add("--rounds", type=int, default=9, metavar="N", help="measure each side N times (default: 9)")
     add("--scale", type=float, default=1, metavar="FACTOR", help="multiply the numbers of jobs by FACTOR")
     add("--commit", action="append", default=[], help="also measure this commit's binary and clients; repeatable")
-    add("--no-peers", action="store_true", help="leave out BullMQ, Celery on Redis, and River")
+    add("--no-peers", action="store_true", help="leave out BullMQ, Celery on Redis, arq and River")
     add("--binary", type=Path, metavar="FILE", help="use FILE instead of building the checkout")
     add("--dir", type=Path, default=tempfile.gettempdir(), help="create the files in DIR, on the disk to be measured")
     args = parser.parse_args()
@@ -208,7 +209,7 @@ def prepare_tools(scratch: Scratch, parts: list[Part], scale: float) -> Tools:
     if "js" in languages or "BullMQ" in peers:
         tools.node = find_program("node", "nodejs", "nodejs")
         versions.append("Node.js " + scratch.run([tools.node, "--version"]))
-    if peers & {"BullMQ", "Celery"}:
+    if peers & {"BullMQ", "Celery", "arq"}:
         tools.redis = find_program("redis-server", "redis-server", "redis-server")
         versions.append(scratch.run([tools.redis, "--version"]).partition(" sha=")[0])
     if "River" in peers:
@@ -224,6 +225,10 @@ def prepare_tools(scratch: Scratch, parts: list[Part], scale: float) -> Tools:
     if "Celery" in peers or any(part.our_library == "celery" for part in parts):
         tools.python = install(scratch, "WORKMANAGER_COMPARE_CELERY")  # our client runs in the same interpreter
         versions.append("Celery " + scratch.run([tools.python, "-c", "import celery; print(celery.__version__)"]))
+    if "arq" in peers:
+        tools.arq_python = install(scratch, "WORKMANAGER_COMPARE_ARQ")
+        version = "import arq, platform; print(f'arq {arq.VERSION} on Python {platform.python_version()}')"
+        versions.append(scratch.run([tools.arq_python, "-c", version]))
     if "py" in languages:
         versions.append(scratch.run([tools.python, "--version"]))
     print(", ".join(versions), flush=True)
@@ -292,7 +297,11 @@ def compare(scratch: Scratch, args: argparse.Namespace, parts: list[Part]) -> No
     sides: dict[str, Side] = {name: partial(measure_workmanager, build) for name, build in builds.items()}
     sides.update({name: partial(measure_peer, builds[CHECKOUT]) for name, measure_peer in PEERS.items()})
 
-    results: dict[str, Results] = {part.name: {name: [] for name in [*builds, *part.peers]} for part in parts}
+    results: dict[str, Results] = {}
+    for part in parts:
+        commits = [commit for commit in args.commit if builds[commit].supports(part)]
+        results[part.name] = {name: [] for name in [CHECKOUT, *commits, *part.peers]}
+
     failed = []
     began = time.monotonic()
     try:

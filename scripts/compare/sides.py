@@ -58,6 +58,9 @@ class Build:
     binary: Path
     clients: Path
 
+    def supports(self, part: Part) -> bool:
+        return part.workload != "async" or "submit_async" in (self.clients / "workmanager.py").read_text()
+
 
 @dataclass
 class Tools:
@@ -66,6 +69,7 @@ class Tools:
     inputs: Path  # one JSON input per line
     scale: float
     python: str
+    arq_python: str = ""  # arq needs an older redis-py than Celery has; our side of its part runs here too
     node: str = ""
     bullmq: str = ""  # the parent of node_modules
     redis: str = ""
@@ -164,7 +168,8 @@ class _Library:
         file = scratch.dir / f"{part.workload}.json"
         file.write_text(json.dumps(settings))
         if part.language == "py":
-            return [tools.python, "-B", HERE / "load.py", file]
+            python = tools.arq_python if "arq" in part.peers else tools.python
+            return [python, "-B", HERE / "load.py", file]
         return [tools.node, HERE / "load.mjs", file]
 
 
@@ -239,6 +244,12 @@ def measure_celery(_: Build, scratch: Scratch, tools: Tools, part: Part) -> Figu
     return _Library("celery", "", redis.access, [redis.process], count_completed).measure(scratch, tools, part)
 
 
+def measure_arq(_: Build, scratch: Scratch, tools: Tools, part: Part) -> Figures:
+    redis = Redis(scratch, tools.redis, None)
+    library = _Library("arq", "", redis.access, [redis.process], count_completed=lambda: 0)  # it only submits
+    return library.measure(scratch, tools, part)
+
+
 def measure_river(_: Build, scratch: Scratch, tools: Tools, part: Part) -> Figures:
     postgres = Postgres(scratch, tools.postgres)
     command = [tools.river, part.workload, part.jobs, postgres.url, tools.inputs]
@@ -250,4 +261,4 @@ def measure_river(_: Build, scratch: Scratch, tools: Tools, part: Part) -> Figur
     return {"server MB": memory / 1e6, "disk bytes/job": disk / part.jobs}
 
 
-PEERS = {"BullMQ": measure_bullmq, "Celery": measure_celery, "River": measure_river}
+PEERS = {"BullMQ": measure_bullmq, "Celery": measure_celery, "arq": measure_arq, "River": measure_river}
