@@ -220,13 +220,23 @@ func checkShownOutputs(t *testing.T, page, dir string) {
 
 func shellWord(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
-// celeryExports returns the shell commands that stand in for installing Celery and our package.
-func celeryExports(t *testing.T) string {
+// pagePythons names the entry of .ci/tools that has the Python packages of a page.
+var pagePythons = map[string]string{"celery.md": "WORKMANAGER_E2E_CELERY", "fastapi.md": "WORKMANAGER_E2E_FASTAPI"}
+
+// needTool returns the path that .ci/install prints for a variable, or skips the test.
+func needTool(t *testing.T, variable string) string {
 	t.Helper()
-	python := os.Getenv("WORKMANAGER_E2E_CELERY")
-	if python == "" {
-		t.Skip("set WORKMANAGER_E2E_CELERY to a Python interpreter with its packages of .ci/tools")
+	path := os.Getenv(variable)
+	if path == "" {
+		t.Skipf("set %s to what .ci/install prints for it", variable)
 	}
+	return path
+}
+
+// pythonExports returns the shell commands that stand in for installing an entry of .ci/tools and our package.
+func pythonExports(t *testing.T, variable string) string {
+	t.Helper()
+	python := needTool(t, variable)
 	return fmt.Sprintf("export PATH=%s:$PATH PYTHONPATH=%s PYTHONDONTWRITEBYTECODE=1\n",
 		shellWord(filepath.Dir(python)), shellWord(harness.RepoPath("web/clients")))
 }
@@ -255,8 +265,8 @@ func TestDocs_commands(t *testing.T) {
 				}
 				return
 			}
-			if filepath.Base(page) == "celery.md" {
-				text = celeryExports(t) + text
+			if variable := pagePythons[filepath.Base(page)]; variable != "" {
+				text = pythonExports(t, variable) + text
 			}
 			dir := t.TempDir()
 			sources := sourceFiles(t, page)

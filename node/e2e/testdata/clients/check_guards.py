@@ -12,7 +12,7 @@ from pathlib import Path
 import workmanager
 
 # A script may call these at import, since they only configure its own process.
-SETUP = {"Client", "Celery", "endswith", "ignore_logger", "init"}
+SETUP = {"Client", "Celery", "FastAPI", "endswith", "ignore_logger", "init"}
 SETUP |= {"TracerProvider", "BatchSpanProcessor", "OTLPSpanExporter"}
 SETUP |= {"add_span_processor", "set_tracer_provider", "get_tracer"}
 
