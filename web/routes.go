@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 	"workmanager/web/admission"
 	"workmanager/web/api"
 	"workmanager/web/auth"
@@ -202,7 +202,7 @@ func (r route) traffic() admission.Traffic {
 func withFollowUps(next handler) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if strings.EqualFold(r.Header.Get(api.HeaderFollowUp), "true") {
-			r = r.WithContext(purpose.With(r.Context(), purpose.FollowUp))
+			r = r.WithContext(space.WithPurpose(r.Context(), space.FollowUp))
 		}
 		return next(w, r)
 	}

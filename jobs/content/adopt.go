@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"workmanager/jobs/hashchain"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 // hashBatch is the number of files per goroutine, which hashchain.Sums hashes at once with SIMD.
@@ -45,7 +45,7 @@ func (f *Files) adoptBatch(ctx context.Context, names []string, max int64, held 
 		if errs[i] = err; err != nil {
 			continue
 		}
-		p := &partialUpload{claim: claim{purpose: purpose.Output}, files: f, file: file}
+		p := &partialUpload{claim: claim{purpose: space.Output}, files: f, file: file}
 		defer p.remove()
 		if size <= SmallBytes {
 			held[i], errs[i] = f.Receive(ctx, file, max)

@@ -28,11 +28,8 @@ type Options struct {
 	// Named reports whether a committed database row references the blob. Named is called before a file is
 	// deleted, and must not wait for a Hold of the same blob. A hold protects a file from deletion.
 	Named func(sum jobs.Value) (bool, error)
-	// MaxBytes limits the total size of the files. 0 means half of the space
-	// available to blobs: the free space plus the stored files.
+	// MaxBytes and the result of WALBytes, which may be nil, are those of space.Files.
 	MaxBytes int64
-	// WALBytes returns the size of the database's WAL, which counts as free space for that half. Otherwise the WAL of
-	// a backlog's completions would lower the limit, and take the margin from their outputs. It may be nil.
 	WALBytes func() int64
 	Log      *slog.Logger // nil: discard
 	// StatDisk measures a file system; nil is disk.Stat.

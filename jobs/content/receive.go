@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"workmanager/jobs"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 // bufferBytes is the size of each write, and the memory that an upload uses.
@@ -35,15 +35,16 @@ var (
 // space; an upload needs space even if the blob already exists. The purpose in ctx decides how much of the space it may use.
 // No file is left after an error. Cancellation is noticed between reads.
 func (f *Files) Receive(ctx context.Context, r io.Reader, max int64) (*Held, error) {
-	return f.receive(ctx, r, max, claim{purpose: purpose.Of(ctx)})
+	return f.receive(ctx, r, max, claim{purpose: space.PurposeOf(ctx)})
 }
 
-// ReceiveCopy is Receive for a blob that the peer has accepted. Options.MaxBytes does not apply, because
-// that could deadlock: a job stays open here until its output is stored, and its input is freed only when it ends.
+// ReceiveCopy is Receive for a blob that the peer has accepted. Options.MaxBytes does not apply.
 func (f *Files) ReceiveCopy(ctx context.Context, r io.Reader, size int64) (*Held, error) {
-	c := claim{purpose: purpose.Output, isFromPeer: true}
-	if room, err := f.availableSpace(0, c); err == nil && size > SmallBytes && size > room.left {
-		return nil, f.noSpaceError(room, c.purpose, size) // fail before the transfer
+	c := claim{purpose: space.Replica}
+	if m, err := f.Measure(); err == nil && size > SmallBytes {
+		if err := c.check(m, size); err != nil { // fail before the transfer
+			return nil, err
+		}
 	}
 	return f.receive(ctx, r, size, c)
 }

@@ -9,7 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -135,7 +135,7 @@ func (w *refWriter) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
 	if err != nil || !found || len(t.inputSums()) == 0 || !t.Due.IsZero() {
 		return err
 	}
-	if !isCopy && w.checkQuota(t.owner, purpose.NewJob, inputs...) != nil {
+	if !isCopy && w.checkQuota(t.owner, space.NewJob, inputs...) != nil {
 		return nil
 	}
 

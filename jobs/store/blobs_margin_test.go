@@ -14,7 +14,7 @@ import (
 	"workmanager/jobs/content"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -134,8 +134,8 @@ func TestMargin_outputsFitWhileAProducerKeepsTheLimitFull(t *testing.T) {
 			var open []jobs.ID
 			for range 3 {
 				open = append(open, s.fill(c.owner, random)...)
-				if p := s.Blobs.Pressure(); c.owner != "" && (p.Client.Used > p.ClientStop || p.Client.Used < p.ClientStop*9/10) {
-					t.Errorf("got a refusal at %d bytes, want one just below ClientStop, %d", p.Client.Used, p.ClientStop)
+				if l := s.Blobs.Pressure().Client; c.owner != "" && (l.Refuses(space.NewJob) || !l.Warns()) {
+					t.Errorf("got a refusal at %d bytes, want one just below %d", l.Used, l.Stop[space.NewJob])
 				}
 
 				last := len(open) - 1 // it has the smallest input
@@ -153,9 +153,9 @@ func TestMargin_walDoesNotLowerTheDefaultRoom(t *testing.T) {
 	t.Parallel()
 	f := newGrowthFixture(t, 16<<20)
 	jobstest.Check(t, f.submit(40))
-	before := f.Blobs.Pressure().Files.Limit
+	before := f.Blobs.Pressure().Files.Stop[space.Output]
 	f.truncateWAL(t.Context())
-	if after := f.Blobs.Pressure().Files.Limit; after != before {
+	if after := f.Blobs.Pressure().Files.Stop[space.Output]; after != before {
 		t.Errorf("got a room of %d bytes with a WAL, and %d without", before, after)
 	}
 }
@@ -167,7 +167,7 @@ func TestMargin_followUpsLeaveHalfOfItToOutputs(t *testing.T) {
 		first := jobstest.Must(s.submit(owner, limit/16*15))
 
 		followUp := func(size int) error {
-			ctx := purpose.With(t.Context(), purpose.FollowUp)
+			ctx := space.WithPurpose(t.Context(), space.FollowUp)
 			input, err := s.Blobs.Upload(ctx, s.newBlob(size), roomyDisk)
 			if err != nil {
 				return err
@@ -208,10 +208,10 @@ func TestMargin_followUpsPassACountByASixteenthPlusOne(t *testing.T) {
 
 			accepted := 0
 			for _, step := range []struct {
-				purpose purpose.Purpose
+				purpose space.Purpose
 				want    int
-			}{{purpose.NewJob, 32}, {purpose.FollowUp, 35}, {purpose.NewJob, 35}} {
-				ctx := purpose.With(t.Context(), step.purpose)
+			}{{space.NewJob, 32}, {space.FollowUp, 35}, {space.NewJob, 35}} {
+				ctx := space.WithPurpose(t.Context(), step.purpose)
 				err := submit(ctx, s)
 				for ; err == nil && accepted < 100; err = submit(ctx, s) {
 					accepted++
@@ -227,11 +227,11 @@ func TestMargin_followUpsPassACountByASixteenthPlusOne(t *testing.T) {
 // Guarantee: overload.
 func TestMargin_fullDiskRefusesFollowUps(t *testing.T) {
 	t.Parallel()
-	space := disk.Space{Total: roomyDisk}
-	space.Free = space.Reserve() - 1
-	s := newMarginStore(t, 0, space)
+	full := disk.Space{Total: roomyDisk}
+	full.Free = full.Reserve() - 1
+	s := newMarginStore(t, 0, full)
 
-	ctx := purpose.With(t.Context(), purpose.FollowUp)
+	ctx := space.WithPurpose(t.Context(), space.FollowUp)
 	_, uploadErr := s.Blobs.Upload(ctx, s.newBlob(100), roomyDisk)
 	_, submitErr := s.TaskTable.Submit(ctx, []jobs.Order{s.order("", "k", "")})
 	if jobs.CodeOf(uploadErr) != jobs.CodeDiskFull || jobs.CodeOf(submitErr) != jobs.CodeDiskFull {
@@ -285,7 +285,7 @@ func TestMargin_inputBesideAnotherStopsEarly(t *testing.T) {
 	}
 }
 
-func TestCheckReserve_outputMayReplaceOnlyAnInputThatItFrees(t *testing.T) {
+func TestCheckLastQuarter_outputMayReplaceOnlyAnInputThatItFrees(t *testing.T) {
 	t.Parallel()
 	const size = marginShare * 3 / 4
 	for name, c := range map[string]struct {

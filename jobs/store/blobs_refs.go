@@ -10,7 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -38,7 +38,7 @@ func (u *Upload) Release() { u.held.Release() }
 
 // Upload receives a blob of at most max bytes, for the purpose in ctx. The caller must release the result.
 func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, error) {
-	if err := s.checkUpload(purpose.Of(ctx)); err != nil {
+	if err := s.checkUpload(space.PurposeOf(ctx)); err != nil {
 		return nil, err
 	}
 	h, err := s.files.Receive(ctx, r, max)
@@ -55,11 +55,11 @@ func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, er
 }
 
 // checkUpload returns an error if the database can take no blob for the purpose p.
-func (s *Blobs) checkUpload(p purpose.Purpose) error {
+func (s *Blobs) checkUpload(p space.Purpose) error {
 	if err := s.WriteError(); err != nil {
 		return err
 	}
-	if p == purpose.Output {
+	if p == space.Output {
 		return s.Disk().NoOutputs
 	}
 	return s.Disk().Full
@@ -69,7 +69,7 @@ func (s *Blobs) checkUpload(p purpose.Purpose) error {
 // an upload or an error for each name.
 func (s *Blobs) AdoptFiles(ctx context.Context, names []string, max int64) ([]jobs.Upload, []error) {
 	uploads := make([]jobs.Upload, len(names))
-	if err := s.checkUpload(purpose.Output); err != nil {
+	if err := s.checkUpload(space.Output); err != nil {
 		return uploads, slices.Repeat([]error{err}, len(names))
 	}
 	held, errs := s.files.Adopt(ctx, names, max)
@@ -316,11 +316,8 @@ func (s *Blobs) isReferenced(sum jobs.Value) (bool, error) {
 	return err == nil, s.readError("look up blob references", err)
 }
 
-// One client may use 1/shareDivisor of the space for blobs.
-const shareDivisor = jobs.CallerShare
-
 // checkQuota returns an error if more blobs would take a client over the part of its share that p may use.
-func (w *refWriter) checkQuota(owner string, p purpose.Purpose, more ...jobs.Upload) error {
+func (w *refWriter) checkQuota(owner string, p space.Purpose, more ...jobs.Upload) error {
 	if owner == "" {
 		return nil
 	}
@@ -349,11 +346,11 @@ func (w *refWriter) checkQuota(owner string, p purpose.Purpose, more ...jobs.Upl
 	}
 
 	have := w.bytesOf(owner)
-	if have == uploaded { // nothing else uses the share: see Purpose.Limit
-		p = purpose.Output
+	m, _ := w.blobs.measure() // writing a file will report the error
+	quota, stop := m.Quota(have+size, space.Output), m.Client(have + size).Stop[p]
+	if have == uploaded { // nothing else uses the share: see space.Ladder.Left
+		stop = max(stop, quota)
 	}
-	quota, _ := w.blobs.quota(p)
-	stop := quota - p.Margin(quota)
 	if have+size <= stop {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 // A client uploads files first, and then submits a job that refers to the files by hash. Pending
@@ -212,7 +212,7 @@ func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	var toRelease []*content.Held // to release after the transaction
 	err = s.write(ctx, 1, func(w *writer) error {
 		s.uploads.forget(owner, ownHold) // the transaction may be a retry
-		refused = w.refs.checkQuota(owner, purpose.Of(ctx), u)
+		refused = w.refs.checkQuota(owner, space.PurposeOf(ctx), u)
 		if refused != nil {
 			return nil
 		}

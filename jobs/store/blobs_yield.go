@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -26,21 +27,6 @@ WHERE t.phase = ` + phaseOver + ` AND t.due BETWEEN ?1 AND ?3 AND (t.due > ?1 OR
 	// maxYieldRest is the longest time after which a finished search starts over, for the rows that were too young.
 	maxYieldRest = 10 * time.Minute
 )
-
-// Outputs are deleted above these fractions of a limit, so that the limit itself refuses nothing.
-const (
-	// shareHighWater leaves a client a quarter of its share for the inputs of new jobs and their margin.
-	shareHighWater = 3.0 / 4
-	// roomHighWater is below 11/16, where inputs reach the reserve and clients' quotas may shrink, and below the
-	// warning that precedes it. See Blobs.quota.
-	roomHighWater = 3.0 / 5
-	// inodesHighWater is well below the warning about inodes.
-	inodesHighWater = 2.0 / 3
-	// backupHighWater leaves room for the blobs that arrive while a backup is written.
-	backupHighWater = 9.0 / 10
-)
-
-func fractionOf(limit int64, fraction float64) int64 { return int64(float64(limit) * fraction) }
 
 type keptRow struct {
 	n, due, doneAt          int64
@@ -86,7 +72,7 @@ type yieldCursor struct {
 
 // outputBudgets returns the budgets, each somewhat below the limit that it protects. Those of the clients come first.
 func (s *Blobs) outputBudgets(u Usage) (budgets []outputBudget) {
-	space, err := s.files.Space()
+	m, err := s.measure()
 	if err != nil {
 		return nil
 	}
@@ -99,23 +85,17 @@ func (s *Blobs) outputBudgets(u Usage) (budgets []outputBudget) {
 			}
 			return k.outputBytes + k.inputBytes
 		}
-		budgets = append(budgets, outputBudget{"share of client " + owner, fractionOf(s.share(space), shareHighWater), used, ownBytes})
+		budgets = append(budgets, outputBudget{"share of client " + owner, m.Client(used()).DeleteEarly, used, ownBytes})
 	}
 
 	p := s.Pressure()
-	if p.Files.Limit > 0 {
-		budgets = append(budgets, outputBudget{"room for files", fractionOf(p.Files.Limit, roomHighWater), s.files.Bytes, keptRow.fileBytes})
+	inodes := func(k keptRow) int64 { return min(k.fileBytes(), 1) }
+	if p.Files.Stop[space.Output] > 0 {
+		budgets = append(budgets, outputBudget{"room for files", p.Files.DeleteEarly, s.files.Bytes, keptRow.fileBytes},
+			outputBudget{"inodes", p.Inodes.DeleteEarly, s.files.Count, inodes})
 	}
-	if p.Inodes.Limit > 0 {
-		inodes := func(k keptRow) int64 { return min(k.fileBytes(), 1) }
-		budgets = append(budgets, outputBudget{"inodes", fractionOf(p.Inodes.Limit, inodesHighWater), s.files.Count, inodes})
-	}
-	if space.Total > 0 && s.opt.Limits.ContentBytes == 0 {
-		largestBackup := (space.Total - space.BackupHeadroom()) / diskCopies
-		limit := fractionOf(largestBackup, backupHighWater) - min(u.Used, u.Share) // rows yield beyond their share
-		budgets = append(budgets, outputBudget{"room for backups", limit, s.files.Bytes, keptRow.fileBytes})
-	}
-	return budgets
+	rows := min(u.Used, u.Share) // they yield beyond their share
+	return append(budgets, outputBudget{"room for backups", m.BackupLimit(rows), s.files.Bytes, keptRow.fileBytes})
 }
 
 func (k keptRow) fileBytes() int64 {

@@ -213,7 +213,7 @@ func TestQuota_backupDoesNotShrinkTheShare(t *testing.T) {
 			s.space.Free = c.free
 			s.submit("in")
 			s.run("ann", 1, yieldOutput)
-			if got := s.Blobs.Pressure().Client; got != (Gauge{8*yieldOutput + 2, yieldDisk / 8}) {
+			if got := s.Blobs.Pressure(); got.Client.Used != 8*yieldOutput+2 || got.ClientQuota != yieldDisk/8 {
 				t.Errorf("got %+v, want 8 outputs and an input, of an eighth of the disk", got)
 			}
 		})

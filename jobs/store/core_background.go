@@ -80,7 +80,7 @@ func (s *core) yieldToReader(ctx context.Context, n int) int {
 	if err != nil {
 		return n
 	}
-	if fitting := int((space.Free - space.Reserve() - s.disk.walBytes()) / walBytesPerRow); fitting >= BackgroundRows {
+	if fitting := int((space.Spare() - s.disk.walBytes()) / walBytesPerRow); fitting >= BackgroundRows {
 		return min(fitting, n)
 	}
 

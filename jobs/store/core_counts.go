@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"workmanager/jobs"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 // counts is one row of the SQL table "counts".
@@ -183,7 +183,7 @@ func (w *countWriter) openHomes() (homes []string) {
 }
 
 // checkOpenLimits returns an error if a limit on open jobs prevents the owner from adding one.
-func (w *countWriter) checkOpenLimits(owner string, p purpose.Purpose) error {
+func (w *countWriter) checkOpenLimits(owner string, p space.Purpose) error {
 	if open := w.opt.Limits.OpenJobs; w.open() >= p.JobLimit(open) {
 		return jobs.Errorf(jobs.CodeBusy, "the limit of open jobs is %d, with %d open: try again when some have ended, or raise --max-open-jobs", open, w.open()).Retry(limitRetryAfter(p))
 	}

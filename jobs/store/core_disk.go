@@ -1,13 +1,13 @@
 package store
 
 import (
-	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -24,13 +24,12 @@ const (
 // Disk is the space that the store uses and the space that is left.
 type Disk struct {
 	StoreBytes, WALBytes, FreeBytes int64
+	Ladder                          space.Ladder // zero if the disk cannot be measured
 	// Full is why new jobs are rejected, nil if they are not.
 	Full error
-	// NoOutputs is why even outputs that fit in their rows are rejected, nil if they are not. They may exceed
-	// Limits.StoreBytes, and use the first quarter of the disk's reserve.
+	// NoOutputs is why even outputs that fit in their rows are rejected, nil if they are not.
 	NoOutputs error
-	// Short means that half of the disk's reserve is used up too. Until then a full node still stores its peer's rows,
-	// without which the two cannot agree to delete anything.
+	// Short means that the peer's rows are rejected too. Without them the two nodes cannot agree to delete anything.
 	Short bool
 	// IsWALHeld means that the store is full while a reader, such as a backup, keeps a large WAL from being emptied.
 	// Deleting jobs then frees nothing.
@@ -71,31 +70,31 @@ func (d *diskWatch) usage() Disk {
 
 func (d *diskWatch) read() Disk {
 	k := Disk{StoreBytes: datadir.FileSize(d.dir, datadir.Database), WALBytes: d.walBytes()}
-	space, err := d.stat(d.dir)
+	fs, err := d.stat(d.dir)
 	if err != nil {
 		return k // keep accepting jobs; if the disk is full, the write itself fails
 	}
-	k.FreeBytes = space.Free
-	reserve := space.Reserve()
+	k.FreeBytes = fs.Free
 
 	// A truncated WAL grows again, so new jobs must not take its space.
 	d.walPeak = min(max(d.walPeak, k.WALBytes), usualWALBytes)
-	walRoom := max(d.walPeak-k.WALBytes, 0)
+	walGrowth := max(d.walPeak-k.WALBytes, 0)
 
 	exceedsLimit := d.limit > 0 && k.StoreBytes+k.WALBytes > d.limit
-	if !exceedsLimit && space.Free-walRoom >= reserve {
+	if k.Ladder = fs.Ladder(0, walGrowth); !exceedsLimit && !k.Ladder.Refuses(space.NewJob) {
 		return k // saves the query
 	}
 
 	reusable := max(k.StoreBytes-d.usedBytes(), 0)
+	k.Ladder = fs.Ladder(reusable, walGrowth)
+	k.Short = k.Ladder.Refuses(space.Replica)
+	if k.Ladder.Refuses(space.Output) {
+		k.NoOutputs = errNoRoomForOutputs
+	}
 	switch {
-	case space.IsFull(reusable - walRoom):
-		k.Short = space.Free < reserve/2
+	case k.Ladder.Refuses(space.NewJob):
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full: %d MiB are free and %d MiB are kept for results; free some space; reads still work",
-			space.Free>>20, (reserve+walRoom+1<<20-1)>>20).Retry(fullRetryAfter)
-		if quarter := reserve / 4; space.Free+min(reusable, quarter) < reserve-quarter {
-			k.NoOutputs = errNoRoomForOutputs
-		}
+			fs.Free>>20, (fs.Reserve()+walGrowth+1<<20-1)>>20).Retry(fullRetryAfter)
 	case exceedsLimit && k.StoreBytes+k.WALBytes-reusable > d.limit:
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the database has reached its limit: it takes %d bytes, the limit is %d; raise --max-store-bytes, purge jobs, or shorten --retention",
 			k.StoreBytes+k.WALBytes, d.limit).Retry(fullRetryAfter)
@@ -122,24 +121,17 @@ type Usage struct {
 	Space disk.Space // zero if unknown
 	// Used is the size of the pages that hold data. Reusable is the rest of the file, which deleting jobs does not shrink.
 	Used, Reusable int64
-	// Share is the size beyond which the history yields to new jobs, or 0 if it is unknown. It is a fifth of the file
-	// system, which leaves room for blobs, a backup and its successor, and for the days on which the peer is down.
-	// Under Limits.StoreBytes, it is at most four fifths of what the WAL leaves.
-	Share int64
+	Share          int64 // see space.Disk.HistoryLimit
 }
 
 // Usage measures the database and its file system.
 func (s *core) Usage() Usage {
 	u := Usage{Used: s.usedBytes()}
 	u.Reusable = max(datadir.FileSize(s.dir, datadir.Database)-u.Used, 0)
-	if space, err := s.disk.stat(s.dir); err == nil {
-		u.Space = space
-		u.Share = space.Total / 5
+	if fs, err := s.disk.stat(s.dir); err == nil {
+		u.Space = fs
 	}
-	if s.disk.limit > 0 {
-		ofLimit := max((s.disk.limit-s.disk.walBytes())/5*4, 1)
-		u.Share = min(cmp.Or(u.Share, ofLimit), ofLimit)
-	}
+	u.Share = u.Space.HistoryLimit(s.disk.limit, s.disk.walBytes())
 	return u
 }
 

@@ -15,8 +15,6 @@ const (
 	// roomyBytes is the free space above which the file grows only before a checkpoint. It holds the largest
 	// transaction twice.
 	roomyBytes = 512 << 20
-	// minWALRoom is the space that the file leaves for the WAL, unless a quarter of the disk's reserve is less.
-	minWALRoom = 8 << 20
 	// lockPageBytes bounds the page that SQLite reserves for file locks, and never writes.
 	lockPageBytes = 64 << 10
 	// growthStep is the most that one system call adds. A WAL that a reader holds may add gigabytes.
@@ -104,11 +102,7 @@ func (g *fileGrower) growForCommit(committed extent, hasNewJobs bool) error {
 	}
 
 	if space, err := g.disk.stat(g.disk.dir); err == nil {
-		keep := min(space.Reserve()/4, minWALRoom)
-		if hasNewJobs { // Disk.Full is checked beforehand, but one large batch must not take the outputs' room
-			keep = space.Reserve() - space.Reserve()/8
-		}
-		keep = max(keep, size-committed.size) // the new pages pass through the WAL
+		keep := max(space.KeepFree(hasNewJobs), size-committed.size) // the new pages pass through the WAL
 		if space.Free+g.disk.walBytes()-(size-have) < keep {
 			return errDiskFull
 		}

@@ -116,16 +116,13 @@ func (w *walWriter) truncateUnlessHeld(ctx context.Context) {
 	}
 }
 
-// walShareDivisor limits the WAL to a part of the reserve, so that it does not take the outputs' quarter.
-const walShareDivisor = 16
-
 // crowdsReserve reports whether the reserve is in use, and the WAL exceeds its part of it.
 func (w *walWriter) crowdsReserve() bool {
 	if w.grower.isRoomy() {
 		return false
 	}
 	space, err := w.disk.stat(w.disk.dir)
-	return err == nil && space.Free < space.Reserve() && w.disk.walBytes() > space.Reserve()/walShareDivisor
+	return err == nil && w.disk.walBytes() > space.MaxWAL()
 }
 
 // truncate moves the WAL into the database and truncates the WAL, so that neither holds data

@@ -141,8 +141,8 @@
 //	blobs_refs.go              counts the references, and deletes unused blobs
 //	blobs_small.go             small blobs, which are stored in the database
 //	blobs_usage.go             sums the small blobs of each owner after a start
-//	blobs_output_reserve.go    keeps one client's outputs from filling the disk
-//	blobs_pressure.go          a client's share, and how close the blobs are to their limits
+//	blobs_last_quarter.go      keeps one client's outputs from filling the disk
+//	blobs_pressure.go          how close the blobs are to their limits
 //	blobs_yield.go             deletes old outputs early to make room
 //	blobs_input_cache.go       keeps the inputs of failed jobs for a retry
 //	blobs_kept_inputs.go       keeps the small inputs of completed jobs

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 // Enqueue commits the jobs and returns the outcomes in order. A job that comes with a cached result is
@@ -21,7 +21,7 @@ func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcom
 	out := make([]jobs.Outcome, len(batch))
 	var refused error
 	var over []int // indexes of the jobs beyond their owner's share
-	share, p := s.opt.Limits.ClientShare(), purpose.Of(ctx)
+	share, p := s.opt.Limits.ClientShare(), space.PurposeOf(ctx)
 	err := s.do(ctx, &op{rows: len(batch), kind: opEnqueue, apply: func(w *writer) error {
 		refused, over = nil, over[:0]
 		open := w.counts.open() + int64(len(w.intake.newJobs))

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 // An owner's share is its quota of open jobs. Jobs without an owner, from operators or on a node
@@ -27,7 +27,7 @@ type ownerCounts struct {
 	lastRejection struct {         // the last rejection, so that a batch formats it once; used by the writer only
 		owner     string
 		open      int64
-		purpose   purpose.Purpose
+		purpose   space.Purpose
 		rejection error
 	}
 
@@ -156,7 +156,7 @@ func (s *JobTable) Shares() (owners int, most, refused int64) {
 
 // reserveShare returns an error if a new job exceeds the owner's share, and otherwise reserves room for
 // the job until the insert. A job that is completed at once does not count.
-func (w *countWriter) reserveShare(sub *jobs.Job, share int64, p purpose.Purpose) error {
+func (w *countWriter) reserveShare(sub *jobs.Job, share int64, p space.Purpose) error {
 	owner, o := sub.Owner, w.owned
 	if share <= 0 || owner == "" || sub.Ended() || sub.Iterations == 1 {
 		return nil
@@ -169,7 +169,7 @@ func (w *countWriter) reserveShare(sub *jobs.Job, share int64, p purpose.Purpose
 }
 
 // checkShare returns an error if the owner has used up its share of open jobs.
-func (w *countWriter) checkShare(owner string, share int64, p purpose.Purpose) error {
+func (w *countWriter) checkShare(owner string, share int64, p space.Purpose) error {
 	o := w.owned
 	n := o.now(owner)
 	if n < p.JobLimit(share) {
@@ -188,8 +188,8 @@ func (w *countWriter) checkShare(owner string, share int64, p purpose.Purpose) e
 
 // limitRetryAfter returns how long a caller should wait at a limit on open jobs. A follow-up keeps a worker waiting,
 // and there is room for it as soon as another job with a follow-up ends.
-func limitRetryAfter(p purpose.Purpose) time.Duration {
-	if p == purpose.FollowUp {
+func limitRetryAfter(p space.Purpose) time.Duration {
+	if p == space.FollowUp {
 		return busyRetryAfter
 	}
 	return fullRetryAfter

@@ -231,7 +231,7 @@ func (w *leaseWriter) complete(l *leasedJob, r *jobs.TaskReport) (jobs.Outcome, 
 	}
 
 	c := r.Output.Content()
-	if err := w.refs.checkReserve(l.row, c); err != nil {
+	if err := w.refs.checkLastQuarter(l.row, c); err != nil {
 		return jobs.Outcome{}, err
 	}
 	if err := w.saveReportedStderr(l.n, r); err != nil {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"workmanager/jobs"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 // RegistryVersion returns a number that changes with each commit of a registry entry. It is 0 while the
@@ -73,7 +73,7 @@ func (s *JobTable) SetScheduleCounts(byOwner map[string]int64) { s.owned.schedul
 func (s *JobTable) CheckOpenJobs(ctx context.Context, owner string) error {
 	var refusal error
 	err := s.do(ctx, &op{apply: func(w *writer) error {
-		refusal = w.counts.checkOpenLimits(owner, purpose.NewJob)
+		refusal = w.counts.checkOpenLimits(owner, space.NewJob)
 		return nil
 	}})
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 // Submit commits program jobs and returns the outcomes in order. Like Enqueue, Submit returns the
@@ -33,7 +33,7 @@ func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff
 	valid := make([]submission, 0, len(batch))
 	for i := range batch {
 		if out[i].Err == nil {
-			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i], purpose: purpose.Of(ctx), handOff: h})
+			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i], purpose: space.PurposeOf(ctx), handOff: h})
 		}
 	}
 	linkSequences(valid, batch, out)
@@ -83,7 +83,7 @@ type submission struct {
 	action []byte
 	out    *jobs.Outcome
 
-	purpose  purpose.Purpose
+	purpose  space.Purpose
 	previous *jobs.Outcome // see linkSequences
 	handOff  *HandOff      // may be nil
 }
@@ -142,7 +142,7 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 }
 
 // submit stores a program job.
-func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, p purpose.Purpose) (jobs.Outcome, error) {
+func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, p space.Purpose) (jobs.Outcome, error) {
 	if w.parked.has(j.ID) {
 		if out, done, err := w.submitDuplicate(o, j, action); done || err != nil {
 			return out, err
@@ -169,7 +169,7 @@ func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, p purpos
 }
 
 // checkLimits returns an error if a new job would exceed a limit.
-func (w *intakeWriter) checkLimits(o *jobs.Order, j *jobs.Job, p purpose.Purpose) (refusal, err error) {
+func (w *intakeWriter) checkLimits(o *jobs.Order, j *jobs.Job, p space.Purpose) (refusal, err error) {
 	if j.Kind != jobs.CronKind { // a schedule can be changed or removed at the limit; see CheckOpenJobs
 		refusal = w.counts.checkOpenLimits(j.Owner, p)
 	}

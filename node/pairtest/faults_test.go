@@ -14,7 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 	"workmanager/web/client"
 )
 
@@ -49,7 +49,7 @@ func (n *virtualNode) fillDisk() (free func()) {
 	n.p.logf("fill the disk of %s", n)
 	var uploads []jobs.Upload
 	for size := maxBlobBytes; size >= largeBlob; {
-		u, err := n.tasks.Blobs.Receive(purpose.With(n.p.ctx, purpose.Output), bytes.NewReader(n.p.newBlob(size)))
+		u, err := n.tasks.Blobs.Receive(space.WithPurpose(n.p.ctx, space.Output), bytes.NewReader(n.p.newBlob(size)))
 		if jobs.CodeOf(err) == jobs.CodeDiskFull {
 			size /= 2
 			continue

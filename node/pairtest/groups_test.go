@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 // Guarantee: groups.
@@ -207,7 +207,7 @@ var groupScenarios = []scenario{
 		room, err := p.y.store.Blobs.Room()
 		p.must(err)
 		for left := int(room); left > 0; left -= maxBlobBytes {
-			filler, err := p.y.tasks.Blobs.Receive(purpose.With(p.ctx, purpose.Output), bytes.NewReader(p.newBlob(min(left, maxBlobBytes))))
+			filler, err := p.y.tasks.Blobs.Receive(space.WithPurpose(p.ctx, space.Output), bytes.NewReader(p.newBlob(min(left, maxBlobBytes))))
 			p.must(err)
 			defer filler.Release()
 		}

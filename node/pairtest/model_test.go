@@ -15,7 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 const (
@@ -131,7 +131,7 @@ func (n *virtualNode) complete(j *programJob, ticket string) error {
 
 // sendOutput is complete without the model, for any goroutine.
 func (n *virtualNode) sendOutput(j *programJob, ticket string) (jobs.Outcome, error) {
-	output, err := n.tasks.Blobs.Receive(purpose.With(n.p.ctx, purpose.Output), bytes.NewReader(j.output))
+	output, err := n.tasks.Blobs.Receive(space.WithPurpose(n.p.ctx, space.Output), bytes.NewReader(j.output))
 	if err != nil {
 		return jobs.Outcome{}, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"workmanager/jobs/space"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -17,8 +18,6 @@ import (
 const (
 	// heldNotice is how far the forecast looks ahead while nothing expires.
 	heldNotice = 3 * day
-	// backupShare is the part of the disk that the database may take beside two backups, the last and the next.
-	backupShare = 0.3
 	// MaxBackupAge is the age at which a backup is overdue. It exceeds the daily period of the systemd timer
 	// plus the timer's random delay.
 	MaxBackupAge = 30 * time.Hour
@@ -61,7 +60,7 @@ func forecastSpace(in spaceInput) *api.SpaceWarning {
 		peak = min(peak, max(share, in.peak(low, in.minRetention)))
 	}
 	timeUntil := func(size float64) string { return formatEstimate((size - used) / high * day.Seconds()) }
-	backupRoom := backupShare * float64(in.Space.Total)
+	backupRoom := space.BackupFraction * float64(in.Space.Total)
 	hasBackups := in.backupAge > 0 && in.backupAge < backupsAbandoned
 	stopsBackups := hasBackups && used < backupRoom && backupRoom < min(peak, room)
 	outgrowsRoom := low > 0 && peak > room && peak >= min(share, smallDatabase)
@@ -69,7 +68,7 @@ func forecastSpace(in spaceInput) *api.SpaceWarning {
 
 	problem := "the database holds " + formatBytes(used)
 	switch {
-	case used > 0.9*room && isLarge:
+	case in.Used > space.WarnBefore(int64(room)) && isLarge:
 		problem += fmt.Sprintf(", and %s leaves room for %s more", bound, formatBytes(room-used))
 	case outgrowsRoom:
 		problem += fmt.Sprintf(", grows by %s a day, and will outgrow %s in about %s", formatBytes(high), bound, timeUntil(room))
@@ -110,9 +109,9 @@ func (in spaceInput) peak(daily float64, keep time.Duration) float64 {
 
 // advice names a disk and a retention, either of which keeps the database within its share and leaves room for backups.
 func (in spaceInput) advice(daily float64) string {
-	budget := min(float64(in.Share), in.diskRoom()/3)
+	budget := min(float64(in.Share), in.diskRoom()/space.Copies)
 	flag, keep := "--retention", in.retention
-	if in.obstacle == "" && float64(in.Share) < 0.9*in.diskRoom() {
+	if in.obstacle == "" && in.Share <= space.WarnBefore(int64(in.diskRoom())) {
 		flag, keep = "--min-retention", in.minRetention
 	}
 	if in.age > 0 {
@@ -129,10 +128,10 @@ func (in spaceInput) advice(daily float64) string {
 	}
 	total := float64(in.Space.Total)
 	var steps []string
-	if size := max(5*need, total-in.diskRoom()+3*need); size > total {
+	if size := max(space.HistoryDivisor*need, total-in.diskRoom()+space.Copies*need); size > total {
 		steps = append(steps, fmt.Sprintf("enlarge the disk to %.0f GiB", math.Ceil(size/(1<<30))))
 	}
-	if size := need / 0.8; in.limit > 0 && size > float64(in.limit) {
+	if size := need * space.HistoryDivisor / (space.HistoryDivisor - 1); in.limit > 0 && size > float64(in.limit) {
 		steps = append(steps, fmt.Sprintf("raise --max-store-bytes to %.0fGiB", math.Ceil((size+walAllowance)/(1<<30))))
 	}
 	text := cmp.Or(strings.Join(steps, " and "), "free disk space")

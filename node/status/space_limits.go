@@ -6,21 +6,11 @@ import (
 	"strings"
 
 	"workmanager/jobs"
-	"workmanager/jobs/disk"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store"
 	"workmanager/sync/wire"
 	"workmanager/web/api"
 )
-
-// IsShortOfInodes reports whether a file system can hold few more files.
-func IsShortOfInodes(s disk.Space) bool { return s.FreeInodes < min(s.Inodes/10, 100_000) }
-
-// isNearLimit reports whether at least 90% of a resource is used.
-func isNearLimit(used, left int64) bool { return used > 0 && left <= used/9 }
-
-// inputStop returns the usage at which a limit refuses new inputs.
-func inputStop(limit int64) int64 { return limit - purpose.NewJob.Margin(limit) }
 
 const (
 	diskNearlyFull     = "the disk is nearly full"
@@ -61,7 +51,7 @@ func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
 
 	p := r.store.Blobs.Pressure()
 	blobs, database := r.checkBlobSpace(st, in, p), forecastSpace(in)
-	if in.Space.Total == 0 || in.Space.Free >= 2*in.Space.Reserve() {
+	if !in.Space.Ladder(0, 0).Warns() {
 		return cmp.Or(blobs, database)
 	}
 
@@ -121,38 +111,39 @@ func (r *Reader) hasPeerRoom() bool {
 // checkBlobSpace returns a warning if a limit on inputs and outputs refuses jobs, or is about to. It names no client,
 // since clients read the status too.
 func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure) *api.SpaceWarning {
-	used, left := p.Files.Used, p.Files.Limit-p.Files.Used
+	used, room := p.Files.Used, p.Files.Stop[space.Output]
 	arriving := r.store.Blobs.Parking().Bytes
 	enlarge := "enlarge the disk of node " + st.Node
 	raiseAbove := func(limit int64) string {
-		if in.Space.Free-in.Space.Reserve() <= left+arriving+used/9 { // the disk is the limit
+		if in.Space.Spare() <= room-used+arriving+used/9 { // the disk is the limit
 			return enlarge
 		}
 		return "raise --max-content-bytes above " + formatBytes(float64(limit))
 	}
-	peerLeft, isKnown := int64(0), false
+	var peer space.Ladder
 	if st.Peer.Heard && r.cfg.PeerRoom != nil {
-		peerLeft, isKnown = r.cfg.PeerRoom()
-		peerLeft = inputStop(used+peerLeft) - used
+		if left, ok := r.cfg.PeerRoom(); ok {
+			peer = space.RoomLadder(used, used+left)
+		}
 	}
 
 	var w api.SpaceWarning
 	switch {
-	case IsShortOfInodes(in.Space):
+	case p.Inodes.Warns():
 		w.Problem = fmt.Sprintf("the disk has %s left, and each input or output above 4 KiB needs one", jobs.Plural(int64(in.Space.FreeInodes), "inode"))
 		w.Advice = enlarge
 		if uint64(p.Inodes.Used) < in.Space.Inodes/2 {
 			return &api.SpaceWarning{Problem: "other files use up the inodes: " + w.Problem, Advice: "remove other files, or " + enlarge}
 		}
-	case isNearLimit(used+arriving, inputStop(p.Files.Limit)-used-arriving):
+	case used+arriving > p.Files.Warn:
 		w.Problem = fmt.Sprintf("inputs and outputs need %s of %s, and new inputs are refused at %s",
-			formatBytes(float64(used+arriving)), formatBytes(float64(p.Files.Limit)), formatBytes(float64(inputStop(p.Files.Limit))))
-		w.Advice = raiseAbove(max(p.Files.Limit, used+arriving))
-	case isNearLimit(p.Client.Used, p.ClientStop-p.Client.Used):
-		w.Problem = fmt.Sprintf("a client's inputs and outputs take %s, and its jobs are refused at %s", formatBytes(float64(p.Client.Used)), formatBytes(float64(p.ClientStop)))
-		w.Advice = raiseAbove(max(p.Client.Limit, p.Client.Used) * jobs.CallerShare)
-	case isKnown && isNearLimit(used, peerLeft):
-		w.Problem = fmt.Sprintf("%s has %s left for its copy of new inputs", PeerName(&st.Peer), formatBytes(float64(peerLeft)))
+			formatBytes(float64(used+arriving)), formatBytes(float64(room)), formatBytes(float64(p.Files.Stop[space.NewJob])))
+		w.Advice = raiseAbove(max(room, used+arriving))
+	case p.Client.Warns():
+		w.Problem = fmt.Sprintf("a client's inputs and outputs take %s, and its jobs are refused at %s", formatBytes(float64(p.Client.Used)), formatBytes(float64(p.Client.Stop[space.NewJob])))
+		w.Advice = raiseAbove(max(p.ClientQuota, p.Client.Used) * jobs.CallerShare)
+	case peer.Warns():
+		w.Problem = fmt.Sprintf("%s has %s left for its copy of new inputs", PeerName(&st.Peer), formatBytes(float64(peer.Left(space.NewJob, 0))))
 		w.Advice = "enlarge the disk of " + PeerName(&st.Peer) + ", or raise its --max-content-bytes if that is set"
 		return &w
 	default:

@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -75,7 +76,7 @@ func (m diskModel) run() (warnings []*api.SpaceWarning, isFull bool) {
 			floor++
 		}
 		in.Space = disk.Space{Total: total, Free: total - m.others - in.Used}
-		if in.Space.IsFull(0) || in.Used > cmp.Or(m.limit, total) {
+		if in.Space.Ladder(0, 0).Refuses(space.NewJob) || in.Used > cmp.Or(m.limit, total) {
 			return warnings, true
 		}
 		in.age, in.sizes = time.Duration(h-floor)*time.Hour, in.sizes.add(in.Used)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 	peersync "workmanager/sync"
 )
 
@@ -172,7 +172,7 @@ func (d *Dispatcher) checkPeerSpace(ctx context.Context, batch []jobs.Order) err
 
 	reserve := func() (left int64, fits bool) {
 		stored := max(d.blobs.FileBytes()-need, 0) // the peer reports only its room, but has about the same files
-		return d.peer.reserveSpace(need, stored, purpose.Of(ctx))
+		return d.peer.reserveSpace(need, stored, space.PurposeOf(ctx))
 	}
 	if _, fits := reserve(); fits || d.exchange(ctx) != nil { // refresh the report: the peer may have freed space
 		return nil

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store"
 	peersync "workmanager/sync"
 )
@@ -54,10 +54,10 @@ func (p *peerView) offers(now time.Time) (_ []jobs.WorkerOffer, receivedAt time.
 
 // reserveSpace subtracts n bytes from the peer's reported free space, if that leaves the margin of why. stored is the
 // size of the peer's blobs. The result left excludes the margin.
-func (p *peerView) reserveSpace(n, stored int64, why purpose.Purpose) (left int64, fits bool) {
+func (p *peerView) reserveSpace(n, stored int64, why space.Purpose) (left int64, fits bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	left = max(why.Limit(stored+p.report.Room, stored)-stored, 0)
+	left = space.RoomLadder(stored, stored+p.report.Room).Left(why, 0)
 	if n > left {
 		return left, false
 	}

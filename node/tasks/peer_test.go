@@ -3,7 +3,7 @@ package tasks
 import (
 	"testing"
 
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
 func TestReserveSpace_leavesThePeersMargin(t *testing.T) {
@@ -20,7 +20,7 @@ func TestReserveSpace_leavesThePeersMargin(t *testing.T) {
 	} {
 		var p peerView
 		p.report.Room = limit - c.stored
-		if _, got := p.reserveSpace(c.n, c.stored, purpose.NewJob); got != c.want {
+		if _, got := p.reserveSpace(c.n, c.stored, space.NewJob); got != c.want {
 			t.Errorf("%s: got fits = %v, want %v", name, got, c.want)
 		}
 	}

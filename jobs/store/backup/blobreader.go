@@ -15,7 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
 )
@@ -169,7 +169,7 @@ func dirSink(dir string) (blobSink, error) {
 		return nil, err
 	}
 	return func(ctx context.Context, r io.Reader, want jobs.Content) (jobs.Value, error) {
-		held, err := files.Receive(purpose.With(ctx, purpose.Output), r, want.Size) // a restore needs no margin
+		held, err := files.Receive(space.WithPurpose(ctx, space.Output), r, want.Size) // a restore needs no margin
 		if err != nil {
 			return jobs.Value{}, err
 		}

@@ -48,7 +48,7 @@ func Stream(ctx context.Context, dir string, w io.Writer, now time.Time) (Info, 
 }
 
 // tempDirWithSpace returns a temporary directory with space for n bytes, beyond the free space that the
-// node in dir needs (see disk.Space.BackupHeadroom).
+// node in dir needs (see space.Disk.BackupHeadroom).
 func tempDirWithSpace(dir string, n int64) (tempDir, error) {
 	var errs []error
 	for _, parent := range []string{dir, os.TempDir()} {

@@ -16,6 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/disk"
+	"workmanager/jobs/space"
 	"workmanager/node/keys"
 	"workmanager/node/status"
 	"workmanager/web/client"
@@ -193,21 +194,21 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 		}
 		return nil
 	})
-	space, err := disk.Stat(dir)
+	measured, err := disk.Stat(dir)
 	if err != nil {
 		d.add("disk", Fail, "check the file system", "%v", err)
 		return
 	}
-	free, all := space.Free, space.Total
+	free, all := measured.Free, measured.Total
 	what := fmt.Sprintf("%s has %s of %s free; the database takes %s", dir, humanize.IBytes(uint64(free)), humanize.IBytes(uint64(all)), humanize.IBytes(uint64(bytes)))
 	fix := "free disk space or enlarge the disk; a shorter --retention makes room for new jobs, but a large database file from before 0.10.0 does not shrink"
 	switch {
-	case space.IsFull(bytes): // only the node knows how many of these bytes are reusable; see checkStatus
+	case measured.Ladder(bytes, 0).Refuses(space.NewJob): // only the node knows how many of these bytes are reusable; see checkStatus
 		d.add("disk", Fail, fix, "%s: new jobs are refused", what)
-	case status.IsShortOfInodes(space):
+	case measured.InodeLadder(0).Warns():
 		d.add("disk", Warn, "enlarge the disk, delete other files, or erase jobs with 'workmanager job cancel --purge'",
-			"%s; only %d of %d inodes are free", what, space.FreeInodes, space.Inodes)
-	case space.IsFull(0):
+			"%s; only %d of %d inodes are free", what, measured.FreeInodes, measured.Inodes)
+	case measured.Ladder(0, 0).Refuses(space.NewJob):
 		d.add("disk", Warn, fix, "%s: new jobs fit only in the space of deleted ones", what)
 	case free < min(all/10, lowSpace):
 		d.add("disk", Warn, fix, "%s", what)

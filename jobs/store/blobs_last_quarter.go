@@ -6,22 +6,20 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
-	"workmanager/jobs/purpose"
+	"workmanager/jobs/space"
 )
 
-// A client's inputs may fill a quarter (the share) of the disk space for inputs and outputs, less a margin. Outputs may
-// exceed the share, since the size is not known in advance and the computation was the expensive part.
-// But a client above the share cannot use the last quarter, the reserve, which stays free for others.
-// An output of at most the size of the input that it frees takes nothing from them, and is exempt.
+// The last quarter of the room is for clients within their shares; see space.Files.Client. An output of at most the
+// size of the input that it frees takes nothing from them, and is exempt.
 
 // bytesOf returns the size of the blobs that count against the share of a client.
 func (w *refWriter) bytesOf(owner string) int64 {
 	return w.usage[owner] + w.used[owner] + w.uploads.bytes(owner)
 }
 
-func errOutputReserve(owner string, have, share int64) error {
+func errLastQuarter(owner string, have int64, m space.Files) error {
 	return jobs.Errorf(jobs.CodeDiskFull, "there is no room for this output: client %q has %s bytes of inputs and outputs, its share is %s, and the last quarter of the space is kept for other clients; delete outputs (DELETE /v1/jobs/ID/output), purge jobs, or raise --max-content-bytes",
-		owner, jobs.Commas(have), jobs.Commas(share)).Retry(fullRetryAfter)
+		owner, jobs.Commas(have), jobs.Commas(m.Quota(have, space.Output))).Retry(fullRetryAfter)
 }
 
 // isSoleRefSQL reports whether row ?3, and no other row of the owner ?2, references the blob ?1.
@@ -46,15 +44,15 @@ func (w *refWriter) freedBytes(n int64) (int64, error) {
 	return t.Input.Size, nil
 }
 
-// checkReserve returns an error if the job of r may not keep an output that has been received.
-func (w *refWriter) checkReserve(r row, output jobs.Content) error {
+// checkLastQuarter returns an error if the job of r may not keep an output that has been received.
+func (w *refWriter) checkLastQuarter(r row, output jobs.Content) error {
 	owner := r.job.Owner
 	if owner == "" || output.Size <= content.SmallBytes { // small blobs are in the database
 		return nil
 	}
-	share, ok := w.blobs.quota(purpose.Output)
+	m, err := w.blobs.measure()
 	have := w.bytesOf(owner)
-	if !ok || have+output.Size <= share {
+	if err != nil || !m.Client(have+output.Size).Refuses(space.Output) {
 		return nil
 	}
 	if isReferenced, err := w.isReferencedBy(owner, output.Sum[:]); isReferenced || err != nil {
@@ -63,21 +61,21 @@ func (w *refWriter) checkReserve(r row, output jobs.Content) error {
 	if freed, err := w.freedBytes(r.n); output.Size <= freed || err != nil {
 		return err
 	}
-	return errOutputReserve(owner, have, share)
+	return errLastQuarter(owner, have, m)
 }
 
-// UploadOutput is Upload for the output of the lease that ticket identifies, but stops as soon as checkReserve would
-// refuse the output. Workers resend refused outputs, and those uploads would otherwise fill the reserve.
+// UploadOutput is Upload for the output of the lease that ticket identifies, but stops as soon as checkLastQuarter would
+// refuse the output. Workers resend refused outputs, and those uploads would otherwise fill the last quarter.
 func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, max int64) (*Upload, error) {
 	var read, have, freed int64
-	var job *jobs.Job // loaded only when the upload starts to use the reserve
-	return s.blobs.Upload(purpose.With(ctx, purpose.Output), readerFunc(func(p []byte) (int, error) {
+	var job *jobs.Job // loaded only when the upload reaches the last quarter
+	return s.blobs.Upload(space.WithPurpose(ctx, space.Output), readerFunc(func(p []byte) (int, error) {
 		n, readErr := r.Read(p)
 		if read += int64(n); read <= content.SmallBytes {
 			return n, readErr
 		}
-		share, ok := s.blobs.quota(purpose.Output)
-		if !ok {
+		m, err := s.blobs.measure()
+		if err != nil || !m.IsInLastQuarter(space.Output) {
 			return n, readErr
 		}
 
@@ -97,8 +95,8 @@ func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, m
 			}
 		}
 
-		if job.Owner != "" && job.Rank != jobs.Completed && have+read > share && read > freed {
-			return 0, errOutputReserve(job.Owner, have, share)
+		if job.Owner != "" && job.Rank != jobs.Completed && read > freed && m.Client(have+read).Refuses(space.Output) {
+			return 0, errLastQuarter(job.Owner, have, m)
 		}
 		return n, readErr
 	}), max)

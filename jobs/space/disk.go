@@ -1,0 +1,79 @@
+package space
+
+import (
+	"cmp"
+	"math"
+)
+
+const (
+	// HistoryDivisor gives the part of the disk beyond which the database's history yields to new jobs. The rest is for
+	// blobs, a backup and its successor, and the days on which the peer is down.
+	HistoryDivisor = 5
+	// Copies is how often the disk must hold the data: the store, a backup and its successor.
+	Copies = 3
+	// BackupFraction is the part of the disk that the data may take beside two backups and the blobs that arrive meanwhile.
+	BackupFraction = 0.9 / Copies
+)
+
+// Disk describes a file system, in bytes.
+type Disk struct {
+	Free  int64 // available to unprivileged users
+	Total int64
+	// Inodes is 0 if the number of files has no limit.
+	Inodes, FreeInodes uint64
+}
+
+// Reserve returns the bytes kept for outputs in rows, the peer's rows and SQLite's WAL: 2% of the disk, at most 256 MiB.
+func (d Disk) Reserve() int64 { return min(d.Total/50, 256<<20) }
+
+// Spare returns the free bytes beyond the reserve.
+func (d Disk) Spare() int64 { return max(d.Free-d.Reserve(), 0) }
+
+// BackupHeadroom returns the bytes that a backup leaves free on the node's disk, so that the node still accepts jobs.
+func (d Disk) BackupHeadroom() int64 { return 2 * d.Reserve() }
+
+// Ladder returns the limits on rows. reusable is the free bytes inside the database file. Those may make up only part of
+// the reserve, because the WAL cannot use them. walGrowth is what a truncated WAL will take again.
+func (d Disk) Ladder(reusable, walGrowth int64) Ladder {
+	r := d.Reserve()
+	jobs := d.Total - r + min(reusable-walGrowth, r/2)
+	outputs := max(d.Total-r+r/4+min(reusable, r/4), jobs)
+	return Ladder{Used: d.Total - d.Free, DeleteEarly: Never, Warn: d.Total - 2*r, Stop: [...]int64{jobs, jobs, outputs, d.Total - r/2}}
+}
+
+// KeepFree returns the bytes that the database file must leave free when it grows in a commit. The Ladder is checked
+// beforehand, but one large batch of new jobs must not take the outputs' part of the reserve, nor any commit the WAL's.
+func (d Disk) KeepFree(hasNewJobs bool) int64 {
+	if hasNewJobs {
+		return d.Reserve() - d.Reserve()/8
+	}
+	return min(d.Reserve()/4, 8<<20)
+}
+
+// MaxWAL returns the size beyond which the WAL is truncated, so that it does not take the outputs' part of the reserve.
+func (d Disk) MaxWAL() int64 {
+	if d.Free >= d.Reserve() {
+		return Never
+	}
+	return d.Reserve() / 16
+}
+
+// InodeLadder returns the limits on the inodes of a store that has that many files.
+func (d Disk) InodeLadder(files int64) Ladder {
+	if d.Inodes == 0 {
+		return Ladder{Used: files, DeleteEarly: Never, Warn: Never, Stop: [...]int64{Never, Never, Never, Never}}
+	}
+	all := files + int64(min(d.FreeInodes, math.MaxUint32))
+	warn := all - int64(min(d.Inodes/10, 100_000))
+	return Ladder{Used: files, DeleteEarly: fraction(all, 2.0/3), Warn: warn, Stop: [...]int64{all, all, all, all}}
+}
+
+// HistoryLimit returns the size of the database beyond which its history yields to new jobs, or 0 if that is unknown.
+// maxBytes is --max-store-bytes, or 0. The history may take four fifths of what the WAL leaves of that.
+func (d Disk) HistoryLimit(maxBytes, walBytes int64) int64 {
+	if maxBytes <= 0 {
+		return d.Total / HistoryDivisor
+	}
+	ofFlag := max((maxBytes-walBytes)/HistoryDivisor*(HistoryDivisor-1), 1)
+	return min(cmp.Or(d.Total/HistoryDivisor, ofFlag), ofFlag)
+}
