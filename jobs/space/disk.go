@@ -38,7 +38,8 @@ func (d Disk) Ladder(reusable, walGrowth int64) Ladder {
 	r := d.Reserve()
 	jobs := d.Total - r + min(reusable-walGrowth, r/2)
 	outputs := max(d.Total-r+r/4+min(reusable, r/4), jobs)
-	return Ladder{Used: d.Total - d.Free, DeleteEarly: Never, Warn: d.Total - 2*r, Stop: [...]int64{jobs, jobs, outputs, d.Total - r/2}}
+	warn := min(d.Total-2*r, jobs) // on a small disk, the WAL exceeds the reserve
+	return Ladder{Used: d.Total - d.Free, DeleteEarly: Never, Warn: warn, Stop: [...]int64{jobs, jobs, outputs, d.Total - r/2}}
 }
 
 // KeepFree returns the bytes that the database file must leave free when it grows in a commit. The Ladder is checked
@@ -61,19 +62,22 @@ func (d Disk) MaxWAL() int64 {
 // InodeLadder returns the limits on the inodes of a store that has that many files.
 func (d Disk) InodeLadder(files int64) Ladder {
 	if d.Inodes == 0 {
-		return Ladder{Used: files, DeleteEarly: Never, Warn: Never, Stop: [...]int64{Never, Never, Never, Never}}
+		return unlimited(files)
 	}
 	all := files + int64(min(d.FreeInodes, math.MaxUint32))
 	warn := all - int64(min(d.Inodes/10, 100_000))
 	return Ladder{Used: files, DeleteEarly: fraction(all, 2.0/3), Warn: warn, Stop: [...]int64{all, all, all, all}}
 }
 
-// HistoryLimit returns the size of the database beyond which its history yields to new jobs, or 0 if that is unknown.
-// maxBytes is --max-store-bytes, or 0. The history may take four fifths of what the WAL leaves of that.
-func (d Disk) HistoryLimit(maxBytes, walBytes int64) int64 {
-	if maxBytes <= 0 {
-		return d.Total / HistoryDivisor
+// DatabaseLadder returns the limits on a database whose pages hold used bytes. maxBytes is --max-store-bytes, or 0.
+// The history may take four fifths of what the WAL leaves of that.
+func (d Disk) DatabaseLadder(used, maxBytes, walBytes int64) Ladder {
+	l := unlimited(used)
+	l.DeleteEarly = cmp.Or(d.Total/HistoryDivisor, Never)
+	if maxBytes > 0 {
+		limit := max(maxBytes-walBytes, 0)
+		l.DeleteEarly = min(l.DeleteEarly, limit/HistoryDivisor*(HistoryDivisor-1))
+		l.Warn, l.Stop[NewJob], l.Stop[FollowUp] = WarnBefore(limit), limit, limit
 	}
-	ofFlag := max((maxBytes-walBytes)/HistoryDivisor*(HistoryDivisor-1), 1)
-	return min(cmp.Or(d.Total/HistoryDivisor, ofFlag), ofFlag)
+	return l
 }

@@ -89,11 +89,13 @@ func (f Files) Quota(used int64, p Purpose) int64 {
 // Client returns the limits on the inputs, files and outputs of a client who has used bytes, also in rows. Outputs may
 // exceed its quota up to the last quarter, since their size is not known in advance and computing them was expensive.
 func (f Files) Client(used int64) Ladder {
-	l := Ladder{Used: used, DeleteEarly: fraction(f.share(), 3.0/4)}
+	l := Ladder{Used: used}
 	l.Stop[NewJob] = f.Quota(used, NewJob)
 	l.Stop[FollowUp] = f.Quota(used, FollowUp)
 	l.Stop[Output] = max(f.Quota(used, Output), f.atLastQuarter(used, Output))
 	l.Stop[Replica] = Never
+
+	l.DeleteEarly = min(fraction(f.share(), 3.0/4), fraction(l.Stop[NewJob], 4.0/5)) // they differ only if the quota drops
 	l.Warn = WarnBefore(l.Stop[NewJob])
 	return l
 }

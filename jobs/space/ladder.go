@@ -54,6 +54,10 @@ type Ladder struct {
 	Stop        [Replica + 1]int64 // for each Purpose
 }
 
+func unlimited(used int64) Ladder {
+	return Ladder{Used: used, DeleteEarly: Never, Warn: Never, Stop: [...]int64{Never, Never, Never, Never}}
+}
+
 // Warns reports whether the status warns of the resource.
 func (l Ladder) Warns() bool { return l.Used > l.Warn }
 

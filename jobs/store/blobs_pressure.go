@@ -26,10 +26,9 @@ func (s *Blobs) Pressure() Pressure {
 	for _, owner := range s.owners() {
 		most = max(most, s.committedBytes(owner))
 	}
-	stored := s.files.Bytes()
 	return Pressure{
 		Client: m.Client(most), ClientQuota: m.Quota(most, space.Output),
-		Files:  space.RoomLadder(stored, stored+m.Ladder().Left(space.Output, 0)),
+		Files:  m.Ladder(),
 		Inodes: m.Disk.InodeLadder(s.files.Count() + 1), // with the database
 	}
 }

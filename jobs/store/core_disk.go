@@ -80,12 +80,14 @@ func (d *diskWatch) read() Disk {
 	d.walPeak = min(max(d.walPeak, k.WALBytes), usualWALBytes)
 	walGrowth := max(d.walPeak-k.WALBytes, 0)
 
-	exceedsLimit := d.limit > 0 && k.StoreBytes+k.WALBytes > d.limit
-	if k.Ladder = fs.Ladder(0, walGrowth); !exceedsLimit && !k.Ladder.Refuses(space.NewJob) {
+	database := fs.DatabaseLadder(k.StoreBytes, d.limit, k.WALBytes)
+	k.Ladder = fs.Ladder(0, walGrowth)
+	if !database.Refuses(space.NewJob) && !k.Ladder.Refuses(space.NewJob) {
 		return k // saves the query
 	}
 
 	reusable := max(k.StoreBytes-d.usedBytes(), 0)
+	database.Used -= reusable
 	k.Ladder = fs.Ladder(reusable, walGrowth)
 	k.Short = k.Ladder.Refuses(space.Replica)
 	if k.Ladder.Refuses(space.Output) {
@@ -95,7 +97,7 @@ func (d *diskWatch) read() Disk {
 	case k.Ladder.Refuses(space.NewJob):
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full: %d MiB are free and %d MiB are kept for results; free some space; reads still work",
 			fs.Free>>20, (fs.Reserve()+walGrowth+1<<20-1)>>20).Retry(fullRetryAfter)
-	case exceedsLimit && k.StoreBytes+k.WALBytes-reusable > d.limit:
+	case database.Refuses(space.NewJob):
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the database has reached its limit: it takes %d bytes, the limit is %d; raise --max-store-bytes, purge jobs, or shorten --retention",
 			k.StoreBytes+k.WALBytes, d.limit).Retry(fullRetryAfter)
 	}
@@ -121,7 +123,8 @@ type Usage struct {
 	Space disk.Space // zero if unknown
 	// Used is the size of the pages that hold data. Reusable is the rest of the file, which deleting jobs does not shrink.
 	Used, Reusable int64
-	Share          int64 // see space.Disk.HistoryLimit
+	// Share is the size beyond which the history yields to new jobs.
+	Share int64
 }
 
 // Usage measures the database and its file system.
@@ -131,7 +134,7 @@ func (s *core) Usage() Usage {
 	if fs, err := s.disk.stat(s.dir); err == nil {
 		u.Space = fs
 	}
-	u.Share = u.Space.HistoryLimit(s.disk.limit, s.disk.walBytes())
+	u.Share = u.Space.DatabaseLadder(u.Used, s.disk.limit, s.disk.walBytes()).DeleteEarly
 	return u
 }
 

@@ -83,7 +83,7 @@ func (q *Queue) requestRoom(ctx context.Context) error {
 		return err
 	}
 	var wanted time.Time
-	if u := q.store.JobTable.Usage(); u.Share > 0 && u.Used > u.Share && !start.IsZero() {
+	if u := q.store.JobTable.Usage(); u.Used > u.Share && !start.IsZero() {
 		excess := max(float64(u.Used-u.Share)/float64(u.Used), minYield)
 		wanted, err = q.store.JobTable.CutHistory(ctx, start, excess)
 	}

@@ -42,7 +42,8 @@ func areBothDisksFull(s *api.Status) bool {
 
 // checkSpace returns a warning with the main reason why storage refuses jobs, or is about to. It returns nil if there is none.
 func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
-	if r.store.JobTable.Disk().IsWALHeld {
+	disk := r.store.JobTable.Disk()
+	if disk.IsWALHeld {
 		return &api.SpaceWarning{Problem: diskNearlyFull + ": a backup or another reader holds the WAL", Advice: "wait until it ends, or stop it"}
 	}
 	if w := r.checkReplicaSpace(st); w != nil { // nothing is deleted until that node has room
@@ -51,12 +52,13 @@ func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
 
 	p := r.store.Blobs.Pressure()
 	blobs, database := r.checkBlobSpace(st, in, p), forecastSpace(in)
-	if !in.Space.Ladder(0, 0).Warns() {
+	if !disk.Ladder.Warns() {
 		return cmp.Or(blobs, database)
 	}
 
 	// The disk is nearly full, so its largest user is the cause.
-	left := fmt.Sprintf("%s are free, and jobs are refused below %s", formatBytes(float64(in.Space.Free)), formatBytes(float64(in.Space.Reserve())))
+	refusedBelow := in.Space.Total - disk.Ladder.Stop[space.NewJob]
+	left := fmt.Sprintf("%s are free, and jobs are refused below %s", formatBytes(float64(disk.FreeBytes)), formatBytes(float64(refusedBelow)))
 	enlarge := "enlarge the disk of node " + st.Node
 	nearlyFull := &api.SpaceWarning{Problem: diskNearlyFull + ": " + left, Advice: enlarge}
 	rowBytes := st.StoreBytes + st.WALBytes
