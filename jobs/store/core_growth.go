@@ -7,8 +7,6 @@ import (
 	"os"
 	"syscall"
 	"time"
-
-	"workmanager/jobs/store/migrations"
 )
 
 const (
@@ -121,7 +119,12 @@ func (g *fileGrower) undo(ctx context.Context) error {
 	if err != nil || have <= committed.size {
 		return err
 	}
-	_, err = g.db.conn.ExecContext(ctx, fmt.Sprint("PRAGMA user_version = ", len(migrations.Steps())))
+
+	var version int
+	if err := g.db.scan(&version, "PRAGMA user_version"); err != nil {
+		return err
+	}
+	_, err = g.db.conn.ExecContext(ctx, fmt.Sprint("PRAGMA user_version = ", version))
 	return err
 }
 

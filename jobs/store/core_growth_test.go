@@ -94,6 +94,21 @@ func TestGrowth_aLargeBatchLeavesRoomForOutputs(t *testing.T) {
 	}
 }
 
+func TestGrowth_undoKeepsTheSchemasNumber(t *testing.T) {
+	f := newGrowthFixture(t, 16<<20)
+	g := f.w.grower
+	jobstest.Must(g.db.conn.ExecContext(t.Context(), "PRAGMA user_version = 3"))
+	jobstest.Check(t, g.growForCheckpoint())
+	jobstest.Check(t, g.extend(f.fileBytes(), f.fileBytes()+growthStep))
+
+	jobstest.Check(t, g.undo(t.Context()))
+	var version int
+	jobstest.Check(t, g.db.scan(&version, "PRAGMA user_version"))
+	if version != 3 {
+		t.Errorf("got schema %d, want 3", version)
+	}
+}
+
 func TestGrowth_doesNotHideATruncatedFile(t *testing.T) {
 	for _, diskBytes := range []int64{roomyBytes, 2 * roomyBytes} {
 		f := newGrowthFixture(t, diskBytes)
