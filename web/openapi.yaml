@@ -3523,7 +3523,7 @@ components:
       in: header
       description: >-
         `true` for the first ten jobs that a running job submits, and their files. They may pass the limits
-        on open jobs and on inputs by a small margin, so that the running job can end. Mark no other submit,
+        on open jobs and on inputs by a margin, so that the running job can end. Mark no other submit,
         since that uses up the margin. A node before 0.14.0 ignores it.
       schema: {type: string, example: 'true'}
     Headers:

@@ -6,7 +6,7 @@
 //	                                  refuse      refuse        refuse        refuse the
 //	resource    delete early  warn    new jobs    follow-ups    outputs       peer's data
 //	files       3/5           27/32   15/16       31/32         1             at the reserve  of the room
-//	a client    3/4           27/32   15/16       31/32         last quarter  never           of its share
+//	a client    3/4           27/32   15/16       last quarter  last quarter  never           of its share
 //	database    4/5           9/10    1           1             never         never           of --max-store-bytes
 //	free space  never         2       1           1             3/4           1/2             of the reserve
 //	inodes      2/3           9/10    1           1             1             1               of those left to the store

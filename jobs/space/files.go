@@ -88,10 +88,12 @@ func (f Files) Quota(used int64, p Purpose) int64 {
 
 // Client returns the limits on the inputs, files and outputs of a client who has used bytes, also in rows. Outputs may
 // exceed its quota up to the last quarter, since their size is not known in advance and computing them was expensive.
+// So may follow-ups, or the outputs of a chain's first steps would stop the later ones.
 func (f Files) Client(used int64) Ladder {
 	l := Ladder{Used: used}
 	l.Stop[NewJob] = f.Quota(used, NewJob)
-	l.Stop[FollowUp] = f.Quota(used, FollowUp)
+	// Any caller may mark a follow-up, so its bytes in rows count too, as if they were files.
+	l.Stop[FollowUp] = max(f.Quota(used, FollowUp), f.atLastQuarter(min(used, f.Bytes), FollowUp))
 	l.Stop[Output] = max(f.Quota(used, Output), f.atLastQuarter(used, Output))
 	l.Stop[Replica] = Never
 

@@ -1,8 +1,11 @@
 package space_test
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"workmanager/jobs/space"
@@ -67,4 +70,38 @@ func TestLadder_stepsAreInOrder(t *testing.T) {
 func FuzzLadder(f *testing.F) {
 	f.Add(uint64(0))
 	f.Fuzz(checkOrder)
+}
+
+func TestLadder_isInTheManual(t *testing.T) {
+	const total, room, maxStoreBytes, inodes = 10 << 30, 1 << 30, 1 << 30, 100_000
+	n := node{maxStoreBytes: maxStoreBytes}
+	n.Files = space.Files{Disk: space.Disk{Total: total, Free: total, Inodes: inodes, FreeInodes: inodes}, MaxBytes: room}
+	wholes := map[string]int64{"files": room, "a client": room / 4, "database": maxStoreBytes, "free space": n.Disk.Reserve(), "inodes": inodes}
+
+	page, err := os.ReadFile("../../web/docs/limits.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, l := range n.ladders() {
+		var want string
+		for _, step := range steps(l) {
+			switch {
+			case step == space.Never:
+				want += " never |"
+			case name == "files" && step == n.Disk.Spare():
+				want += " at the reserve |"
+			case name == "free space":
+				step = total - step
+				fallthrough
+			default:
+				want += fmt.Sprintf(" %.0f%% |", 100*float64(step)/float64(wholes[name]))
+			}
+		}
+
+		_, row, _ := strings.Cut(string(page), "\n| "+name+" |")
+		row, _, _ = strings.Cut(row, "\n")
+		if !strings.HasSuffix(row, want) {
+			t.Errorf("limits.md: got %q for %s, want the steps %q", row, name, want)
+		}
+	}
 }

@@ -77,6 +77,21 @@ func (s *marginStore) submitUpload(owner string, input *Upload, files ...jobs.Or
 	return o.ID, err
 }
 
+// followUp submits a follow-up with a new input.
+func (s *marginStore) followUp(owner string, size int) error {
+	ctx := space.WithPurpose(s.t.Context(), space.FollowUp)
+	input, err := s.Blobs.Upload(ctx, s.newBlob(size), roomyDisk)
+	if err != nil {
+		return err
+	}
+	defer input.Release()
+
+	o := s.order(owner, "k", "")
+	o.Input = input
+	_, err = s.TaskTable.Submit(ctx, []jobs.Order{o})
+	return err
+}
+
 // fill submits inputs of shrinking sizes until even the smallest file is refused.
 func (s *marginStore) fill(owner string, random *rand.Rand) (ids []jobs.ID) {
 	for size := marginRoom / 8; size > content.SmallBytes; {
@@ -162,27 +177,50 @@ func TestMargin_walDoesNotLowerTheDefaultRoom(t *testing.T) {
 
 func TestMargin_followUpsLeaveHalfOfItToOutputs(t *testing.T) {
 	t.Parallel()
-	for owner, limit := range map[string]int{"": marginRoom, "ann": marginShare} {
+	for name, c := range map[string]struct {
+		owner                   string
+		others                  int // bytes of an operator's input
+		first, followUp, output int
+	}{
+		"the room":                      {"", 0, marginRoom / 16 * 15, marginRoom / 32, marginRoom / 32},
+		"a client, to the last quarter": {"ann", 0, marginShare / 16 * 15, marginRoom/32*23 - marginShare/16*15, marginRoom / 32},
+		"a client in the last quarter":  {"ann", marginRoom * 5 / 8, marginShare / 16 * 15, marginShare / 32, marginShare / 32},
+	} {
 		s := newMarginStore(t, marginRoom, disk.Space{Total: roomyDisk, Free: roomyDisk})
-		first := jobstest.Must(s.submit(owner, limit/16*15))
+		if c.others > 0 {
+			jobstest.Must(s.submit("", c.others))
+		}
+		first := jobstest.Must(s.submit(c.owner, c.first))
 
-		followUp := func(size int) error {
-			ctx := space.WithPurpose(t.Context(), space.FollowUp)
-			input, err := s.Blobs.Upload(ctx, s.newBlob(size), roomyDisk)
-			if err != nil {
-				return err
+		if err := s.followUp(c.owner, c.followUp+1); !jobs.IsNoRoom(err) {
+			t.Errorf("%s: got %v, want a refusal beyond half of the margin", name, err)
+		}
+		jobstest.Check(t, s.followUp(c.owner, c.followUp))
+		jobstest.Check(t, s.complete(first, c.output))
+	}
+}
+
+// Guarantee: overload.
+func TestMargin_clientThatMarksEverySubmitLeavesRoomForOthers(t *testing.T) {
+	t.Parallel()
+	const stop = marginRoom / 32 * 23
+	for _, sizes := range [][]int{{content.SmallBytes}, {50_000}, {50_000, content.SmallBytes}} {
+		s := newMarginStore(t, marginRoom, disk.Space{Total: roomyDisk, Free: roomyDisk})
+		used := 0
+		for _, size := range sizes {
+			for used <= marginRoom && s.followUp("ann", size) == nil {
+				used += size
 			}
-			defer input.Release()
-			o := s.order(owner, "k", "")
-			o.Input = input
-			_, err = s.TaskTable.Submit(ctx, []jobs.Order{o})
-			return err
 		}
-		if err := followUp(limit/32 + 1); !jobs.IsNoRoom(err) {
-			t.Errorf("owner %q: got %v, want a refusal beyond half of the margin", owner, err)
+		if last := sizes[len(sizes)-1]; used > stop || used <= stop-last {
+			t.Errorf("inputs of %v bytes: got a refusal at %d bytes, want one just below %d", sizes, used, stop)
 		}
-		jobstest.Check(t, followUp(limit/32))
-		jobstest.Check(t, s.complete(first, limit/32))
+
+		id, err := s.submit("bob", marginRoom/5)
+		if err != nil {
+			t.Fatalf("inputs of %v bytes: got %v, want room for another client", sizes, err)
+		}
+		jobstest.Check(t, s.complete(id, marginRoom/32))
 	}
 }
 

@@ -363,7 +363,7 @@ func (s *Blobs) errQuota(owner string, have, size, quota, stop int64) error {
 	if s.opt.Limits.ContentBytes == 0 {
 		help = "enlarge the disk or set --max-content-bytes"
 	}
-	if size > quota {
+	if size > max(quota, stop) {
 		return jobs.Errorf(jobs.CodeLimited, "the input and files have %s bytes, and the limit per client is %s: send less, or %s",
 			jobs.Commas(size), jobs.Commas(quota), help).Retry(fullRetryAfter)
 	}

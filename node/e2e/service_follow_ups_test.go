@@ -92,18 +92,23 @@ func TestClients_pythonStepsDrainAtTheLimit(t *testing.T) {
 func TestDjango_stepsDrainAtTheLimit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for route, prefix := range workerPrefixes() {
-		t.Run(route, func(t *testing.T) {
-			if route != directly {
-				tier.Soak(t)
-			}
-			t.Parallel()
-			site := newDjangoSiteAt(t, "WORKMANAGER_E2E_DJANGO", nil)
-			manage := "env -C " + shellWord(site.dir) + " DJANGO_SETTINGS_MODULE=steps_settings " + shellWord(site.python) + " -m django "
+	for _, limit := range []struct {
+		flag, value  string
+		paddingBytes int // a task's output repeats its arguments
+	}{{"max-client-jobs", "50", 0}, {"max-content-bytes", "2MiB", 10_000}} {
+		for route, prefix := range workerPrefixes() {
+			t.Run(limit.flag+" "+route, func(t *testing.T) {
+				if route != directly {
+					tier.Soak(t)
+				}
+				t.Parallel()
+				site := newDjangoSiteAt(t, "WORKMANAGER_E2E_DJANGO", nil)
+				manage := "env -C " + shellWord(site.dir) + " DJANGO_SETTINGS_MODULE=steps_settings " + shellWord(site.python) + " -m django "
 
-			p := newLimitedPair(t, "--max-client-jobs", "50")
-			p.drainSteps(t, manage+"shell -c 'from shop.steps import fill; fill()'", prefix+" "+manage+"workmanager_worker")
-		})
+				fill := fmt.Sprintf("shell -c 'from shop.steps import fill; fill(%d)'", limit.paddingBytes)
+				newLimitedPair(t, "--"+limit.flag, limit.value).drainSteps(t, manage+fill, prefix+" "+manage+"workmanager_worker")
+			})
+		}
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/worker"
 	"workmanager/web/client"
@@ -45,6 +46,7 @@ type workload struct {
 	batch         int // jobs per submit
 	input, output int // the most bytes per job
 	outlastsLease bool
+	followUps     int // the steps that follow each job, one after the other; it needs an owner
 }
 
 // backlog is the jobs with which a test fills one node or a pair. It submits them to node x.
@@ -54,11 +56,13 @@ type backlog struct {
 	running []*virtualNode
 	owner   string // the client that submits; "" for an operator
 
-	accepted    []jobs.ID
+	accepted    []jobs.ID          // with the follow-ups that they will submit
 	stopCallers context.CancelFunc // see startCallers
 
 	mu   sync.Mutex      // guards runs
 	runs map[jobs.ID]int // how often each job has started
+
+	stepsLeft sync.Map // by the ID of each follow-up, the steps that follow it
 }
 
 // newBacklog gives each node the default limits and an empty disk of 1 GiB. It starts no node.
@@ -126,8 +130,9 @@ func (b *backlog) fill() error {
 func (b *backlog) submit(count, inputBytes int) (refusal error) {
 	if b.owner != "" {
 		id, err := b.submitAs(b.owner, backlogKind, inputBytes)
-		if err == nil {
+		for step := 0; err == nil && step <= b.followUps; step++ {
 			b.accepted = append(b.accepted, id)
+			id = nextStep(id)
 		}
 		return err
 	}
@@ -230,7 +235,7 @@ func (b *backlog) startWorkers() {
 }
 
 // handle returns an output that no other job has. A smaller input gives a smaller output.
-func (b *backlog) handle(_ context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
+func (b *backlog) handle(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
 	b.countRun(job.ID)
 	time.Sleep(10 * time.Millisecond) // so that the nodes measure their disks again
 	if b.outlastsLease {
@@ -238,9 +243,42 @@ func (b *backlog) handle(_ context.Context, input io.Reader, job client.Leased) 
 	}
 
 	inputBytes, err := io.Copy(io.Discard, input)
+	if err == nil {
+		err = b.submitNextStep(ctx, job.ID, int(inputBytes))
+	}
 	size := int(inputBytes) * b.output / b.input
 	id := job.ID.String()
 	return strings.NewReader(id + strings.Repeat(".", size-len(id))), err
+}
+
+// nextStep returns the ID of the follow-up that a job submits.
+func nextStep(id jobs.ID) jobs.ID { return jobs.KeyID("", "step", id.String()) }
+
+// submitNextStep submits the follow-up of a job, if it has one. It retries for 30 s, as the Python client does.
+func (b *backlog) submitNextStep(ctx context.Context, id jobs.ID, inputBytes int) (err error) {
+	left := b.followUps
+	if n, ok := b.stepsLeft.Load(id); ok {
+		left = n.(int)
+	}
+	if left == 0 {
+		return nil
+	}
+
+	ctx = space.WithPurpose(ctx, space.FollowUp)
+	order := jobs.Order{ID: nextStep(id), Owner: b.owner, Action: jobs.Action{Kind: backlogKind}}
+	b.stepsLeft.Store(order.ID, left-1)
+	for range 30 {
+		order.Input, err = b.x.tasks.Blobs.Receive(ctx, strings.NewReader(fmt.Sprintf("%-*s", inputBytes, order.ID)))
+		if err == nil {
+			_, err = single(b.x.tasks.Dispatcher.Submit(ctx, []jobs.Order{order}, jobs.AckDefault))
+			order.Input.Release()
+		}
+		if err == nil {
+			break
+		}
+		time.Sleep(time.Second)
+	}
+	return err
 }
 
 // countingSource counts each lease of a hash job as a run.

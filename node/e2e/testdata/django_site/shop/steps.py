@@ -10,23 +10,23 @@ from .framework import task
 
 
 @task
-def second():
+def second(padding):
     pass
 
 
 @task
-def first():
+def first(padding):
     with transaction.atomic():
-        second.using(backend="on_commit").enqueue()
+        second.using(backend="on_commit").enqueue(padding)
 
 
 @task
-async def afirst():
-    await second.aenqueue()
+async def afirst(padding):
+    await second.aenqueue(padding)
 
 
-def fill():
+def fill(padding_bytes):
     """Enqueue first steps until the nodes refuse one."""
     with contextlib.suppress(workmanager.Unavailable):
         for step in itertools.cycle([first, afirst]):
-            step.using(backend="impatient").enqueue()
+            step.using(backend="impatient").enqueue("x" * padding_bytes)
