@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/status"
 	"workmanager/web/api"
 )
 
@@ -28,6 +29,7 @@ var (
 	filesToRows  = workload{name: "outputs in rows", batch: 1, input: 64 * kib, output: content.SmallBytes}
 	filesToFiles = workload{name: "outputs in files", batch: 1, input: 64 * kib, output: 32 * kib}
 	longJobs     = workload{name: "jobs that outlast a lease", batch: 1, input: 64, output: 64, outlastsLease: true}
+	chains       = workload{name: "chains of five steps", batch: 1, input: 50 * kib, output: 5 * kib, followUps: 4}
 )
 
 // limitCase is a limit that refuses new jobs, but must not stop the workers.
@@ -80,6 +82,23 @@ var limitCases = []limitCase{
 		name: "the peer's smaller room", flag: "max-content-bytes", refusal: "which stores a copy", needsPeer: true,
 		workloads: []workload{filesToRows, filesToFiles},
 		configure: func(b *backlog) { b.y.cfg.Limits.ContentBytes = 2 * mib },
+	},
+	{
+		name: "a client's share", flag: "max-content-bytes", refusal: `client "ann"`,
+		workloads: []workload{chains},
+		configure: func(b *backlog) {
+			b.owner = "ann"
+			b.setLimits(func(l *jobs.Limits) { l.ContentBytes = 4 * mib })
+		},
+	},
+	{
+		name: "a client's default share", refusal: `client "ann"`,
+		workloads: []workload{chains},
+		configure: func(b *backlog) {
+			b.owner = "ann"
+			b.setDisks(6*mib, 0)
+			b.shrinkWAL()
+		},
 	},
 	{
 		name: "a client's share of files that are three quarters full", flag: "max-content-bytes", refusal: `client "ann"`,
@@ -309,6 +328,70 @@ func TestLimits_outputsBeyondTheReserveWaitForRoom(t *testing.T) {
 	})
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+// The outputs of a batch fill the room long before --min-retention lets any be deleted.
+//
+// Guarantee: overload.
+func TestLimits_batchCompletesAfterTheAdviceOfStatusAndExplain(t *testing.T) {
+	t.Parallel()
+	for nodes := 1; nodes <= 2; nodes++ {
+		t.Run(fmt.Sprint("nodes=", nodes), func(t *testing.T) {
+			tier.Slow(t)
+			t.Parallel()
+
+			err := runUnstartedPair(t, 1, func(p *virtualPair) { followAdvice(newBacklog(p, workload{input: 100, output: 10_000}, nodes)) })
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func followAdvice(b *backlog) {
+	b.owner = "ann"
+	b.setLimits(func(l *jobs.Limits) { l.ContentBytes = 400 * kib })
+	for _, n := range b.running {
+		n.cfg.MinRetention = 24 * time.Hour
+		n.disk = nil // measuring it for twenty minutes would be slow
+	}
+	b.start()
+	for range 50 {
+		b.must(b.submit(1, b.input))
+	}
+	b.startWorkers()
+
+	operator := b.x.newClient()
+	var failed jobs.List
+	for deadline := time.Now().Add(2 * jobs.MaxOutputWait); len(failed.Jobs) == 0; b.sleep(30 * time.Second) {
+		b.require(time.Now().Before(deadline), "no job has failed")
+		failed = jobstest.Must(operator.Jobs(b.ctx, jobs.ListQuery{State: jobs.StateFailed}))
+	}
+
+	var shorter string
+	st := jobstest.Must(operator.Status(b.ctx))
+	for _, problem := range status.Problems(&st, status.DefaultThresholds) {
+		if problem.Code == "space" || problem.Code == "outputs_refused" {
+			match := regexp.MustCompile(`^shorten --min-retention from 1d to (\w+)`).FindStringSubmatch(problem.Advice)
+			b.require(match != nil, "got the advice %q, want a shorter --min-retention", problem.Advice)
+			shorter = match[1]
+		}
+	}
+	for _, n := range b.running {
+		n.shutDown()
+		n.cfg.MinRetention = jobstest.Must(time.ParseDuration(shorter))
+		n.start()
+		b.sleep(5 * time.Second)
+	}
+
+	explanation := jobstest.Must(operator.Explain(b.ctx, failed.Jobs[0].ID))
+	command := regexp.MustCompile(`workmanager job retry --error '(.*)'`).FindStringSubmatch(strings.Join(explanation.Reasons, "\n"))
+	b.require(command != nil, "got the explanation %+v, want a command that retries", explanation)
+	jobstest.Must(operator.Act(b.ctx, api.ActionRequest{Do: "retry", Filter: &api.JobFilter{Error: command[1]}}, nil))
+
+	for deadline := time.Now().Add(time.Hour); len(b.completedAt(b.x)) < len(b.accepted); b.sleep(30 * time.Second) {
+		b.require(time.Now().Before(deadline), "got %d completed jobs, want %d", len(b.completedAt(b.x)), len(b.accepted))
 	}
 }
 

@@ -59,7 +59,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		}
 	case v.Rank == jobs.Failed:
 		e.Text = "Failed: " + strings.TrimSuffix(v.Err, ".") + "."
-		addReason(e, "%s", retryAdvice(t))
+		addReason(e, "%s", retryAdvice(t, v.Err))
 	case v.Rank == jobs.Cancelled && t.Replaced:
 		e.Text = "Replaced by a later job."
 		addReason(e, "The job was still waiting when another unique %s job was submitted to group %s.", v.Kind, t.Group.Key)
@@ -332,7 +332,7 @@ func unmetNeed(resources []jobs.Needs, n jobs.Needs) string {
 func formatMiB(n int64) string { return jobs.Commas((n+1<<20-1)>>20) + " MiB" }
 
 // retryAdvice describes where a job has failed, and explains how to retry.
-func retryAdvice(t *jobs.Task) string {
+func retryAdvice(t *jobs.Task, reason string) string {
 	workers := map[string]bool{}
 	for _, try := range t.Tries {
 		if try.Error != "" {
@@ -343,6 +343,8 @@ func retryAdvice(t *jobs.Task) string {
 	switch {
 	case t.Needs.Arch == jobs.NoArch:
 		return "To retry, repeat the 'workmanager run' command in the same directory."
+	case strings.Contains(reason, jobs.ErrOutputWait.Error()): // a stored failure has only its text
+		return fmt.Sprintf("Make room as 'workmanager status' advises, and then retry all such jobs: workmanager job retry --error '%v'", jobs.ErrOutputWait)
 	case len(workers) > 1:
 		return fmt.Sprintf("The job failed on %d workers, so check its input and what it depends on.", len(workers)) + retry
 	case len(t.Tries) > 1:

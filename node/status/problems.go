@@ -121,7 +121,8 @@ func (l *problemList) checkStorage(s *api.Status) {
 	}
 
 	if n := s.AllKinds.RefusedOutputs; n > 0 {
-		p := l.add("outputs_refused", "delete outputs, purge jobs, free disk space, or raise --max-content-bytes if that is set", "no space for the output of %s", jobs.Plural(n, "job"))
+		advice := retentionAdvice(s) + "delete outputs, purge jobs, free disk space, or raise --max-content-bytes if that is set"
+		p := l.add("outputs_refused", advice, "no space for the output of %s", jobs.Plural(n, "job"))
 		p.Brief += ": " + p.Advice
 	}
 	if w != nil {

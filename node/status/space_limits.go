@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/space"
@@ -38,6 +39,24 @@ func repeatsFullDisk(s *api.Status) bool {
 func areBothDisksFull(s *api.Status) bool {
 	namesBoth := s.SpaceWarning != nil && strings.HasPrefix(s.SpaceWarning.Problem, "node "+s.Node+" and ")
 	return namesBoth && strings.Contains(s.WriteProblem, "the disk is full")
+}
+
+// shortRetention is a --min-retention under which a refused output gets room before its job fails.
+const shortRetention = jobs.MaxOutputWait / 2
+
+// retentionAdvice returns the advice to shorten --min-retention, with a final ", or ". It returns "" unless that flag is
+// set, and may keep the outputs that fill the room.
+func retentionAdvice(s *api.Status) string {
+	minimum := time.Duration(s.MinRetentionSecs * float64(time.Second))
+	if minimum <= shortRetention || s.AllKinds.Jobs.Completed == 0 {
+		return ""
+	}
+
+	where := ""
+	if s.Peer.Session != api.SessionNone {
+		where = " on both nodes"
+	}
+	return fmt.Sprintf("shorten --min-retention from %s to %s%s if outputs are read that soon, or ", formatRetention(minimum), formatRetention(shortRetention), where)
 }
 
 // checkSpace returns a warning with the main reason why storage refuses jobs, or is about to. It returns nil if there is none.
@@ -159,7 +178,7 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 		w.Problem += "; no output is deleted early because " + in.obstacle
 		w.Advice += ", or start " + PeerName(&st.Peer)
 	} else {
-		w.Advice += ", or erase jobs' data with 'workmanager job cancel --purge --kind KIND --state STATE'"
+		w.Advice = retentionAdvice(st) + w.Advice + ", or erase jobs' data with 'workmanager job cancel --purge --kind KIND --state STATE'"
 	}
 	return &w
 }
