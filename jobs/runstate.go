@@ -70,6 +70,9 @@ func (r *RunState) tracksClearing() bool { return r.StartsFrom > 0 }
 // mergeStarts sets the start of r, the later of a and b, from both states. The start of the higher attempt wins, and
 // then its clearing. If either state does not track clearing, the start of r stands.
 //
+// Only one start is kept. So if two attempts started at different nodes, and the higher one is released, both starts
+// are forgotten, and the job may run a third time.
+//
 // The result does not depend on the order of a and b, and merging either again does not change it, so two nodes converge.
 // It is not associative, because Released names only one lease: a start stands if it arrives after a second release.
 func (r *RunState) mergeStarts(a, b *RunState) {
