@@ -35,13 +35,22 @@ func (s *Replica) HasAllInputs() bool {
 func (s *Replica) CacheInputs(ctx context.Context, id jobs.ID, fetch func(jobs.Content) (io.ReadCloser, error)) (err error) {
 	defer func() { s.blobs.uncached.finish(id, err) }()
 	t, found, err := s.task(ctx, id)
-	if err != nil || !found || t.Phase != jobs.Over || !t.Due.IsZero() || len(t.inputSums()) == 0 {
+	if err != nil {
 		return err
 	}
+	isKept := !t.Due.IsZero() // an ended job has a deadline only while this node keeps its blobs
+	if !found || t.Phase != jobs.Over || isKept || len(t.inputSums()) == 0 {
+		return nil // the job was deleted or retried meanwhile, or lacks nothing
+	}
+
 	row, err := s.Version(ctx, id)
-	if err != nil || row == nil || row.Brief == nil || row.Job.Rank != jobs.Failed || row.Job.Missing {
+	if err != nil {
 		return err
 	}
+	if row == nil || row.Brief == nil || row.Job.Rank != jobs.Failed || row.Job.Missing {
+		return nil // only a retry needs the inputs, and a job whose input is lost must be submitted again
+	}
+
 	var inputs []jobs.Upload
 	for _, c := range row.Brief.Inputs() {
 		held, err := s.blobs.holdOrFetch(ctx, &t, c, fetch)

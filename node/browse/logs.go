@@ -32,14 +32,20 @@ const (
 	workerSequence = math.MaxInt64
 )
 
-// logCursor is how far a watcher has read. The zero value starts at the latest attempt.
+// logCursor is how far a watcher has read. The zero value starts at the latest attempt. Its text and its JSON pass
+// between nodes of different releases, so no field may change.
 type logCursor struct {
-	Follower       uint32 // a random ID of the watcher; 0 before its first read
+	// Follower is a random ID of the watcher, or 0 before its first read.
+	Follower uint32
+
+	// The position in the streams.
 	Attempt        attemptKey
-	Stdout, Stderr int64  // offsets in Attempt
-	HasEnded       bool   // Attempt was read to the end
-	TryAt          int64  // the start of the last jobs.Try that was reported, in Unix milliseconds
-	FailureSum     uint32 // the checksum of the stored log of the last failure that was read
+	Stdout, Stderr int64 // offsets in Attempt
+	HasEnded       bool  // Attempt was read to the end
+
+	// The last outcome that the watcher has seen, so that none is shown twice.
+	TryAt      int64  // the start of its jobs.Try, in Unix milliseconds
+	FailureSum uint32 // the checksum of the stored log of the last failure
 }
 
 const logCursorFormat = "%x-%x-%x-%x-%x-%t-%x-%x"
@@ -72,6 +78,30 @@ func (c *logCursor) offsetsIn(k attemptKey) (stdout, stderr int64) {
 	return c.Stdout, c.Stderr
 }
 
+// hasRead reports whether the watcher is at the end of what a live attempt has written so far.
+func (c *logCursor) hasRead(a *liveAttempt) bool {
+	return a.Key == c.Attempt && a.Stdout.End() == c.Stdout && a.Stderr.End() == c.Stderr
+}
+
+// unread returns the live attempts that the watcher has yet to read. stored is the last lease whose log may be in the store.
+func (c *logCursor) unread(attempts []liveAttempt, stored int) []liveAttempt {
+	if len(attempts) == 0 {
+		return nil
+	}
+
+	if c.Follower == 0 { // a new watcher gets only the latest attempt, from the store if that has it
+		latest := attempts[len(attempts)-1:]
+		if latest[0].Key.Lease <= stored {
+			return nil
+		}
+		return latest
+	}
+	if len(attempts) > 1 && c.hasRead(&attempts[0]) {
+		return attempts[1:]
+	}
+	return attempts
+}
+
 // Logs returns the part of a job's streams that follows a cursor, or for the cursor "" the end of the
 // latest attempt's streams.
 func (b *Browser) Logs(ctx context.Context, id jobs.ID, after string) (out api.JobLogs, err error) {
@@ -89,15 +119,12 @@ func (b *Browser) Logs(ctx context.Context, id jobs.ID, after string) (out api.J
 		out.Stdout.Note, out.Ended, out.Cursor = "the job was purged, with its logs", true, c.String()
 		return out, nil
 	}
+
 	out.Waiting = noLiveLogReason(&v, attempts)
-	stored := lastEndedLease(&v) // the last lease whose log may be in the store
-	if n := len(attempts); c.Follower == 0 {
+	stored := lastEndedLease(&v)
+	attempts = c.unread(attempts, stored)
+	if c.Follower == 0 {
 		c.Follower = max(rand.Uint32(), 1)
-		if attempts = attempts[max(n-1, 0):]; n > 0 && attempts[0].Key.Lease <= stored {
-			attempts = nil
-		}
-	} else if n > 1 && attempts[0].Key == c.Attempt && attempts[0].Stdout.End() == c.Stdout && attempts[0].Stderr.End() == c.Stderr {
-		attempts = attempts[1:]
 	}
 
 	isBehind := false // more live bytes are ready or expected

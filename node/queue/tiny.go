@@ -17,16 +17,8 @@ const (
 	tinyBurst = time.Second
 )
 
-// Submitter is a Queue for the API. It keeps EnqueueOne out of what node.Node.Queue reveals.
-type Submitter struct{ *Queue }
-
-// EnqueueOne is Enqueue for a job that was submitted alone. With Config.ComputeTiny, it computes a tiny job first
-// if the budget allows, and stores it as completed.
-func (q Submitter) EnqueueOne(ctx context.Context, j jobs.Job, ack jobs.Ack) ([]jobs.Outcome, error) {
-	if !q.mayCompute(ctx, j) {
-		return q.Enqueue(ctx, []jobs.Job{j}, ack)
-	}
-
+// withTinyResult returns j as completed, unless the budget is used up. The cache may make computing unnecessary.
+func (q *Queue) withTinyResult(j jobs.Job) jobs.Job {
 	prepared := q.withCachedProgress(j)
 	if !prepared.Ended() {
 		q.tiny.spend(func() {
@@ -35,7 +27,7 @@ func (q Submitter) EnqueueOne(ctx context.Context, j jobs.Job, ack jobs.Ack) ([]
 			prepared.Attempts = 1 // a cached result has none
 		})
 	}
-	return q.enqueue(ctx, []jobs.Job{j}, ack, func(jobs.Job) jobs.Job { return prepared })
+	return prepared
 }
 
 // mayCompute reports whether j is tiny, and a built-in worker would be allowed to lease it.

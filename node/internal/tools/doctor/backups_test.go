@@ -56,9 +56,9 @@ func TestCheckBackups(t *testing.T) {
 		{moved, folder, true, 0, Warn, "the last backup"},
 	} {
 		d := newDoctor(Config{DataDir: tc.data})
-		d.checkBackups(t.Context(), tc.folder, tc.isSet, now.Add(tc.later))
-		if len(d.findings) != 1 || d.findings[0].State != tc.state || !strings.Contains(d.findings[0].What, tc.want) {
-			t.Errorf("%+v: got %+v", tc, d.findings)
+		got, _ := d.inspectBackupDir(t.Context(), tc.folder, tc.isSet, now.Add(tc.later))
+		if got.State != tc.state || !strings.Contains(got.What, tc.want) {
+			t.Errorf("%+v: got %+v", tc, got)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"workmanager/jobs/space"
 	"workmanager/node/keys"
 	"workmanager/node/status"
+	"workmanager/web/api"
 	"workmanager/web/client"
 )
 
@@ -81,12 +82,14 @@ func Run(ctx context.Context, cfg Config) []Finding {
 	}
 	d.checkKeys()
 	d.checkDataDir(cfg.DataDir, cfg.IsDataDirSet)
-	d.checkBackups(ctx, cfg.BackupDir, cfg.IsBackupDirSet, time.Now())
+
+	var statuses []api.Status
 	if cfg.Private != nil {
 		d.checkPrivateNode(ctx, cfg.Private)
 	} else {
-		d.checkNodes(ctx, cfg.Nodes, cfg.Token, cfg.Join)
+		statuses = d.checkNodes(ctx, cfg.Nodes, cfg.Token, cfg.Join)
 	}
+	d.checkBackups(ctx, statuses)
 	d.checkAWS(ctx, cfg.Fleet)
 	return d.findings
 }
@@ -95,17 +98,21 @@ type doctor struct {
 	Config
 	findings     []Finding
 	unresponsive map[string]bool // addresses that accept connections but do not respond
-	oldBackupAt  time.Time       // when the backup was made that checkBackups found too old
 }
 
 func newDoctor(cfg Config) *doctor { return &doctor{Config: cfg, unresponsive: map[string]bool{}} }
 
-// add records a finding. fix is dropped if the state is OK.
+// add records a finding.
 func (d *doctor) add(check, state, fix, format string, args ...any) {
+	d.findings = append(d.findings, newFinding(check, state, fix, format, args...))
+}
+
+// newFinding returns a finding. fix is dropped if the state is OK.
+func newFinding(check, state, fix, format string, args ...any) Finding {
 	if state == OK {
 		fix = ""
 	}
-	d.findings = append(d.findings, Finding{Check: check, State: state, What: fmt.Sprintf(format, args...), Next: fix})
+	return Finding{Check: check, State: state, What: fmt.Sprintf(format, args...), Next: fix}
 }
 
 // checkKeys checks a node's key directory for completeness, permissions and certificate expiry.

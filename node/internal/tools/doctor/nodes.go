@@ -30,8 +30,8 @@ import (
 )
 
 // checkNodes checks each given node and the node's peer, the other node of the pair: the API port, the
-// status, and the gossip port, on which the two nodes detect each other's failure.
-func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, gossip []string) {
+// status, and the gossip port, on which the two nodes detect each other's failure. It returns the statuses.
+func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, gossip []string) []api.Status {
 	seen := map[string]api.Status{}   // by node name
 	isEncrypted := false              // the nodes use TLS, so their gossip is encrypted
 	checkedAddrs := map[string]bool{} // addresses already checked
@@ -59,7 +59,6 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 		d.checkStatus(st)
 		isPeerUnresponsive[st.Peer.Gossip] = d.unresponsive[st.Peer.API]
 	}
-	d.checkReportedBackups(statuses)
 	_, keyErr := os.Stat(filepath.Join(d.Keys, keys.GossipFile)) // keyErr matters only if --keys was given
 	for _, g := range gossip {
 		switch {
@@ -84,6 +83,7 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 	case len(versions) == 1:
 		d.add("versions", OK, "", "%s; this program is %s", listVersions(versions), display.Version(node.Version(), client.Version))
 	}
+	return statuses
 }
 
 // checkPrivateNode checks the private node, which lists the user's local runs and has no port, certificate or peer.
