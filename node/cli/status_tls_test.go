@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/node/cli/internal/service"
 	"workmanager/node/internal/tools/doctor"
 	"workmanager/node/keys"
 	"workmanager/web/api"
@@ -46,6 +47,9 @@ func serveHealthyStatus(w http.ResponseWriter, _ *http.Request) {
 
 // Guarantee: credentials.
 func TestStatusCheck_judgesFailureOfTLSOrTokenAtEachAddress(t *testing.T) {
+	defer func(d time.Duration) { service.OtherNodeWait = d }(service.OtherNodeWait)
+	service.OtherNodeWait = time.Hour
+
 	now := time.Now()
 	dir := initKeys(t, now.AddDate(-2, 0, 0))
 	serve := func(issuedAt time.Time, h http.HandlerFunc, clientAuth tls.ClientAuthType) string {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"workmanager/jobs/jobstest"
@@ -134,5 +135,35 @@ func TestClients_staleNodeIsNotPreferredAgain(t *testing.T) {
 			t.Errorf("%v sent %q, want %q", d.argv, requests, want)
 		}
 		mu.Unlock()
+	}
+}
+
+// Only this client cannot reach b, so a stays stale.
+func TestClients_returnToAStaleNodeFromOneThatDoesNotRespond(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	for _, d := range currentDrivers(t) {
+		var atStale, atBroken atomic.Int64
+		stale := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			state := "leased"
+			if atStale.Add(1) >= 4 {
+				state = "completed"
+			}
+			w.Header().Set("Workmanager-Stale", "true")
+			fmt.Fprintf(w, `{"state": %q}`, state)
+		}))
+		defer stale.Close()
+		broken := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/healthz" {
+				atBroken.Add(1)
+			}
+			panic(http.ErrAbortHandler)
+		}))
+		defer broken.Close()
+
+		d.with("WORKMANAGER_NODE="+broken.URL+","+stale.URL).run("poll", "1")
+		if got := atBroken.Load(); got != 1 {
+			t.Errorf("%v: got %d requests at the node that does not respond, want 1", d.argv, got)
+		}
 	}
 }

@@ -371,6 +371,10 @@ func TestUnwritableBlobs(t *testing.T) {
 			settled := states()
 			p.require(slices.Contains(settled, true), "no node serves")
 			p.requireFor(2*noticed, "the states stay", func() bool { return slices.Equal(states(), settled) })
+			for _, n := range p.nodes() {
+				_, err := n.tasks.Blobs.ReceiveOutput(p.ctx, "", bytes.NewReader(p.newBlob(largeBlob)))
+				p.wantCode(err, jobs.CodeInternal) // a worker would repeat a 503 for ever
+			}
 			for _, repair := range repairs {
 				repair()
 			}

@@ -19,20 +19,28 @@ import (
 const uploadTopic = "upload"
 
 func (b *Blobs) Receive(ctx context.Context, body io.Reader) (jobs.Upload, error) {
-	return b.asUpload(b.blobs.Upload(ctx, body, b.maxBytes))
+	u, err := b.blobs.Upload(ctx, body, b.maxBytes)
+
+	// The peer may be slow to accept the input at first, and clients would give up after an internal error here.
+	// An output gets that error, since workers repeat a 503 for ever.
+	if errors.As(err, new(content.DiskError)) && b.mayPeerStore() {
+		return nil, jobs.Errorf(jobs.CodeUnavailable, "this node cannot store the upload (%v); use the other node", err)
+	}
+	return asUpload(u, err)
+}
+
+// mayPeerStore reports whether the peer takes the work while this node cannot write blob files, or may soon do so.
+func (b *Blobs) mayPeerStore() bool {
+	return b.pair.Connected() && (b.blobs.Files().WriteError() == nil || b.pair.BlobFailure() != nil)
 }
 
 // ReceiveOutput receives the output of the lease that ticket identifies.
 func (b *Blobs) ReceiveOutput(ctx context.Context, ticket string, body io.Reader) (jobs.Upload, error) {
-	return b.asUpload(b.leases.UploadOutput(ctx, ticket, body, b.maxBytes))
+	return asUpload(b.leases.UploadOutput(ctx, ticket, body, b.maxBytes))
 }
 
-// asUpload keeps a nil pointer from becoming a non-nil interface. Beside a peer, a failure of the file system is
-// temporary: the peer may be slow to accept the blob at first, and clients give up after an internal error.
-func (b *Blobs) asUpload(u *store.Upload, err error) (jobs.Upload, error) {
-	if errors.As(err, new(content.DiskError)) && b.pair.Connected() {
-		return nil, jobs.Errorf(jobs.CodeUnavailable, "this node cannot store the upload (%v); use the other node", err)
-	}
+// asUpload keeps a nil pointer from becoming a non-nil interface.
+func asUpload(u *store.Upload, err error) (jobs.Upload, error) {
 	if err != nil {
 		return nil, err
 	}

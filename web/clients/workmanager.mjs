@@ -1446,7 +1446,8 @@ class Transport {
           options.onFailure?.(result);
           continue;
         }
-        if (failures.length > 0 && !node.isStale) this.preferred = node;
+        // A stale node is better only than one that does not respond.
+        if (failures.length > 0 && (!node.isStale || !failures[0].error.status)) this.preferred = node;
         this.#availability.recordSuccess(node.url, failures[0]?.error, start, this.warn);
         options.onSuccess?.(result.headers);
         if (!node.isStale || failures.length > 0) return result.value;
@@ -2980,6 +2981,8 @@ class Worker {
         let reason = error.message;
         if (isTooLarge(error) && error.code === "") {
           reason = `${body.length} bytes exceed a proxy's limit on request bodies (HTTP 413; client_max_body_size in nginx)`;
+        } else if (error.status === 507) { // as a node words it, so that one filter finds both
+          reason = `the node had no room for the output for 10 minutes: ${reason}`;
         }
         this.#transport.warn(`${jobLabel(lease.job)}: the output was rejected: ${reason}`);
         this.#report(lease, { error: `the output was rejected: ${reason}`, final: isTooLarge(error) });

@@ -17,8 +17,8 @@ import (
 	"workmanager/web/workloop"
 )
 
-// otherNodeWait is how long the other addresses may take once a node has answered.
-const otherNodeWait = time.Second
+// OtherNodeWait is how long the other addresses may take once a node has answered. Only tests change it.
+var OtherNodeWait = time.Second
 
 // nodeClients has a client for each address.
 type nodeClients []*client.Client
@@ -30,7 +30,7 @@ func splitClient(c *cli.Context, cl *client.Client) (all nodeClients) {
 	}
 	for _, url := range cl.URLs {
 		one := term.NewClient(c, []string{url})
-		one.WaitMax = otherNodeWait / 10 // the retries must end in time, or their error is lost
+		one.WaitMax = 100 * time.Millisecond // the retries must end within OtherNodeWait, or their error is lost
 		all = append(all, one)
 	}
 	return all
@@ -59,7 +59,7 @@ func (all nodeClients) status(ctx context.Context) (nodeAnswers, error) {
 		calls.Go(func() {
 			statuses[i], errs[i] = cl.Status(ctx)
 			if errs[i] == nil {
-				time.AfterFunc(otherNodeWait, cancel)
+				time.AfterFunc(OtherNodeWait, cancel)
 			}
 		})
 	}

@@ -497,6 +497,8 @@ class DurationTest(NodeTest):
                 with self.subTest(method=method, option=option):
                     for value in 25, "25", " 25s\n", timedelta(seconds=25):
                         call(value)
+                    if option != "retry_for":
+                        call(None)
                     for value in "", "soon", "25 s", b"25", [25], math.nan, object():
                         self.assertRaisesRegex(ValueError, f"invalid {option} ", call, value)
 

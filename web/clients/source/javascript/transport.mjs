@@ -242,7 +242,8 @@ export class Transport {
           options.onFailure?.(result);
           continue;
         }
-        if (failures.length > 0 && !node.isStale) this.preferred = node;
+        // A stale node is better only than one that does not respond.
+        if (failures.length > 0 && (!node.isStale || !failures[0].error.status)) this.preferred = node;
         this.#availability.recordSuccess(node.url, failures[0]?.error, start, this.warn);
         options.onSuccess?.(result.headers);
         if (!node.isStale || failures.length > 0) return result.value;

@@ -369,6 +369,8 @@ export class Worker {
         let reason = error.message;
         if (isTooLarge(error) && error.code === "") {
           reason = `${body.length} bytes exceed a proxy's limit on request bodies (HTTP 413; client_max_body_size in nginx)`;
+        } else if (error.status === 507) { // as a node words it, so that one filter finds both
+          reason = `the node had no room for the output for 10 minutes: ${reason}`;
         }
         this.#transport.warn(`${jobLabel(lease.job)}: the output was rejected: ${reason}`);
         this.#report(lease, { error: `the output was rejected: ${reason}`, final: isTooLarge(error) });

@@ -445,7 +445,7 @@ class Client:
         Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
         shutdown_timeout, lease and name have no effect, and a process may call work only once.
         """
-        timeouts = _to_seconds(shutdown_timeout, "shutdown_timeout"), _to_seconds(lease, "lease")
+        timeouts = _worker_timeouts(shutdown_timeout, lease)
         config = _WorkerConfig(_handlers(kind, handler), concurrency, *timeouts, name, stop, signals)
         self._work_with(config)
 
@@ -465,7 +465,7 @@ class Client:
 
         Cancelling the call cancels the running handlers and releases their jobs.
         """
-        timeouts = _to_seconds(shutdown_timeout, "shutdown_timeout"), _to_seconds(lease, "lease")
+        timeouts = _worker_timeouts(shutdown_timeout, lease)
         config = _WorkerConfig(_handlers(kind, handler), concurrency, *timeouts, name, stop, signals)
         await self._work_async_with(config)
 
@@ -649,6 +649,14 @@ class Client:
 
 
 _SUBMIT_ARGUMENTS = frozenset(("kind", "data", *(Client.submit.__kwdefaults__ or ())))
+
+
+def _worker_timeouts(shutdown_timeout: Duration | None, lease: Duration | None) -> tuple[float, float]:
+    """Return both in seconds. Release 0.14.0 accepted None for either in a handler process and in FakeClient."""
+    return (
+        math.inf if shutdown_timeout is None else _to_seconds(shutdown_timeout, "shutdown_timeout"),
+        30 if lease is None else _to_seconds(lease, "lease"),
+    )
 
 
 def _is_multiprocessing_import() -> bool:

@@ -251,9 +251,10 @@ class _Transport:
                         nodes.append(node)
                     continue
                 reachability.record_success(epoch, node.url)
-                if node.is_stale:
-                    return result if failures else self._read_again(node, request, timeout, result)
-                if failures and node is not self.preferred:
+                if not failures:
+                    return self._read_again(node, request, timeout, result) if node.is_stale else result
+                # A stale node is better only than one that does not respond.
+                if node is not self.preferred and (not node.is_stale or not failures[0].error.status):
                     reachability.record_switch(node.url, failures[0].error)
                     self.preferred = node
                 return result

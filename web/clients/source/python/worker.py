@@ -51,6 +51,8 @@ _LEASES_PER_SLOT = 4  # the slot's job, and those whose reports are in flight or
 _MAX_OUTPUT_WAIT = 600.0  # how long an output is sent again to nodes that have no room
 _RESEND_DELAY = 2.0
 
+_NO_ROOM = "the node had no room for the output for 10 minutes"  # as a node words it, so that one filter finds both
+
 _LOST_LEASE_STATUSES = (403, 404, 410)
 
 _OnTickets = Callable[[Collection[str]], None]
@@ -404,6 +406,8 @@ class _Worker:
             if error.status == 413 and not error.code:
                 limit = "a proxy's limit on request bodies (HTTP 413; client_max_body_size in nginx)"
                 reason = f"{len(output.body)} bytes exceed {limit}"
+            elif error.status == 507 and not self._closed.is_set():
+                reason = f"{_NO_ROOM}: {reason}"
             self._fail(lease, {"error": f"the output was rejected: {reason}", "final": error.status == 413})
         else:
             self._forget(lease.ticket)
