@@ -13,7 +13,9 @@ import (
 )
 
 // BenchmarkHosts_true runs 200 times true on two hosts with two slots each. The time includes the
-// logins, except for GNU parallel, whose ssh masters are already connected.
+// logins, except for GNU parallel, whose ssh masters are already connected. Run it as root:
+//
+//	go test -run '^$' -bench Hosts_true -benchtime 5x ./node/e2e
 func BenchmarkHosts_true(b *testing.B) {
 	const ours = `seq 200 | workmanager run -q --elsewhere --lines --label "$1" --ssh `
 	for _, c := range []struct{ name, script string }{
@@ -40,7 +42,9 @@ func BenchmarkHosts_true(b *testing.B) {
 }
 
 // BenchmarkHosts_memory reports the laptop's memory with 100 links that each run a job: the peak
-// resident size of the run, and the proportional set size of the run and its ssh processes.
+// resident size of the run, and the proportional set size of the run and its ssh processes. Run it as root:
+//
+//	go test -run '^$' -bench Hosts_memory -benchtime 1x ./node/e2e
 func BenchmarkHosts_memory(b *testing.B) {
 	for b.Loop() {
 		l := newSSHLab(b)

@@ -259,6 +259,9 @@ func slurmOutlast(s *slurmSession) {
 }
 
 // BenchmarkSlurm runs 200 jobs of true on three nodes of two CPUs. The binary is installed before.
+// Run it as root:
+//
+//	go test -run '^$' -bench Slurm -benchtime 2x ./node/e2e
 func BenchmarkSlurm(b *testing.B) {
 	lab := newSlurmLab(b)
 	const run = "seq 200 | workmanager run --slurm 3 --slurm-args '-c 2' --lines -- true"

@@ -38,6 +38,9 @@ func sendInputs(n *harness.Node, count, size int) {
 	clients.Wait()
 }
 
+// BenchmarkBlobs_submit times 500 inputs of 1 MiB on a pair. This runs all the benchmarks of blobs:
+//
+//	go test -run '^$' -bench Blobs -benchtime 1x ./node/e2e
 func BenchmarkBlobs_submit(b *testing.B) {
 	p := newPair(b, "--workers", "0")
 	b.SetBytes(500 << 20)

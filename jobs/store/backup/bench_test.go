@@ -13,7 +13,9 @@ import (
 	"workmanager/jobs/store/internal/storetest"
 )
 
-// BenchmarkBackup times Create, Check and Restore for 10,000 inputs of 100 KiB in TMPDIR.
+// BenchmarkBackup times Create, Check and Restore for 10,000 inputs of 100 KiB in TMPDIR:
+//
+//	go test -run '^$' -bench 'Backup$' -benchtime 1x ./jobs/store/backup
 func BenchmarkBackup(b *testing.B) {
 	const files, size, clients = 10_000, 100 << 10, 16
 	dir, out := b.TempDir(), b.TempDir()

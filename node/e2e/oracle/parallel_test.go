@@ -220,7 +220,9 @@ func TestParallel_beyondTheRecordedLines(t *testing.T) {
 	}
 }
 
-// BenchmarkParallel runs each line with both programs.
+// BenchmarkParallel runs each line with both programs:
+//
+//	go test -run '^$' -bench Parallel ./node/e2e/oracle
 func BenchmarkParallel(b *testing.B) {
 	gnu, err := exec.LookPath("parallel")
 	if err != nil {
