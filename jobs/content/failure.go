@@ -72,7 +72,7 @@ func (f *Files) writeTrialFile(sum jobs.Value) error {
 	if err := p.rename(sum); err != nil {
 		return err
 	}
-	_ = os.Remove(f.path(sum)) // the write has succeeded, and the next start deletes what is left
+	_ = os.Remove(f.path(sum)) // the write has succeeded, and the next start deletes a leftover file
 	return nil
 }
 

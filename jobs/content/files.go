@@ -28,7 +28,7 @@ type Options struct {
 	// Named reports whether a committed database row references the blob. Named is called before a file is
 	// deleted, and must not wait for a Hold of the same blob. A hold protects a file from deletion.
 	Named func(sum jobs.Value) (bool, error)
-	// MaxBytes and the result of WALBytes, which may be nil, are those of space.Files.
+	// MaxBytes and the result of WALBytes are passed on in space.Files. WALBytes may be nil.
 	MaxBytes int64
 	WALBytes func() int64
 	Log      *slog.Logger // nil: discard

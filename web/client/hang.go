@@ -115,7 +115,8 @@ func (w *hangDetector) probe(ctx context.Context, at *url.URL, isPolling func() 
 		}
 
 		err := w.compare(ctx, node, others)
-		if errors.Is(err, errNodeHung) || errors.Is(err, errNodeStale) && isPolling() {
+		isStalePoll := errors.Is(err, errNodeStale) && isPolling()
+		if errors.Is(err, errNodeHung) || isStalePoll {
 			cancel(err)
 			return
 		}

@@ -26,7 +26,7 @@ const (
 )
 
 // checkBackups checks the backups on this machine, and the last backup that each node reports. It omits the former if
-// the nodes' reports say as much.
+// the nodes report the same.
 func (d *doctor) checkBackups(ctx context.Context, statuses []api.Status) {
 	local, madeAt := d.inspectBackupDir(ctx, d.BackupDir, d.IsBackupDirSet, time.Now())
 	isSuperseded := local.State == Skip && len(statuses) > 0
