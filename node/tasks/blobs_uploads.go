@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 	"workmanager/jobs/store"
+	peersync "workmanager/sync"
 )
 
 // This file receives blobs. A client may upload a blob to either node, and then submit jobs that name
@@ -31,7 +32,10 @@ func (b *Blobs) Receive(ctx context.Context, body io.Reader) (jobs.Upload, error
 
 // mayPeerStore reports whether the peer takes the work while this node cannot write blob files, or may soon do so.
 func (b *Blobs) mayPeerStore() bool {
-	return b.pair.Connected() && (b.blobs.Files().WriteError() == nil || b.pair.BlobFailure() != nil)
+	if !b.pair.Connected() {
+		return false
+	}
+	return b.blobs.Files().WriteError() == nil || peersync.BlobFailure(b.pair) != nil
 }
 
 // ReceiveOutput receives the output of the lease that ticket identifies.
