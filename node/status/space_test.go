@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -262,5 +263,28 @@ func TestStatus_warnsOfLimitsOnBlobs(t *testing.T) {
 		if !strings.Contains(got, tc.want) || strings.Contains(got, tc.unwanted) {
 			t.Errorf("%s: the warning is %q, want %q without %q", name, got, tc.want, tc.unwanted)
 		}
+	}
+}
+
+// The peer's files may exceed the room, and so may all files once the disk has shrunk.
+func TestStatus_filesBeyondTheirRoomNeedALargerDisk(t *testing.T) {
+	var isShrunk atomic.Bool
+	statDisk := func(string) (disk.Space, error) {
+		if isShrunk.Load() {
+			return disk.Space{Total: 8 << 20, Free: 400_000}, nil
+		}
+		return disk.Space{Total: 100 << 30, Free: 90 << 30}, nil
+	}
+	f := newFixtureWith(t, store.Options{StatDisk: statDisk, Limits: jobs.DefaultLimits()})
+	for _, letter := range []string{"a", "b", "c", "d"} {
+		input := jobstest.Must(f.tasks.Blobs.Receive(t.Context(), strings.NewReader(strings.Repeat(letter, 1<<20))))
+		order := jobs.Order{ID: jobs.ID{letter[0]}, Action: jobs.Action{Kind: "gzip"}, Input: input}
+		jobstest.Check(t, jobstest.Must(f.tasks.Dispatcher.Submit(t.Context(), []jobs.Order{order}, jobs.AckDefault))[0].Err)
+	}
+
+	isShrunk.Store(true)
+	w := jobstest.Must(f.Status(t.Context())).SpaceWarning
+	if w == nil || !strings.HasPrefix(w.Advice, "enlarge the disk") {
+		t.Errorf("the warning is %+v, want the advice to enlarge the disk", w)
 	}
 }
