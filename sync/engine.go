@@ -108,10 +108,12 @@ func New(cfg Config, store Store, host Host) *Engine {
 	if cfg.SystemNow == nil {
 		cfg.SystemNow = time.Now
 	}
+
 	mon := &monitor{now: cfg.Now, log: cfg.Log, lastWarned: map[string]time.Time{}}
 	co := newCore(cfg, store, host, mon)
 	pair, peer := co.pair, co.peer
 	tr := newTransport(cfg, pair.me, peer)
+
 	e := &Engine{pairing: pair, core: co, outbound: co.out, peerView: peer, net: tr, mon: mon}
 	e.client = &client{net: tr, pair: pair, peer: peer, mon: mon, now: cfg.Now, isPeerSilentlyStale: co.isPeerSilentlyStale}
 	e.follower = &follower{core: co, net: tr, peer: peer, store: store, mon: mon, now: cfg.Now, wake: make(chan struct{}, 1)}

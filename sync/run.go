@@ -31,6 +31,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	all.Go(func() { e.announceEffects(ctx) })
 	all.Go(func() { e.runPeriodicTasks(ctx) })
 	all.Go(func() { e.receiveCopies(ctx) })
+
 	if e.agent != nil {
 		member, leave := context.WithCancel(ctx)
 		defer leave()
@@ -45,6 +46,7 @@ func (e *Engine) Run(ctx context.Context) error {
 			}
 		})
 	}
+
 	<-ctx.Done()
 	all.Wait()
 	e.net.client.CloseIdleConnections()

@@ -49,6 +49,7 @@ func (k *Keys) loadTLS() error {
 	if !IsNodeCertificate(leaf) {
 		return errNotNodeCertificate(files.cert(), leaf)
 	}
+
 	caPEM, err := read(files.ca())
 	if err != nil {
 		return err
@@ -61,6 +62,7 @@ func (k *Keys) loadTLS() error {
 	for _, c := range chain[1:] {
 		opts.Intermediates.AddCert(c)
 	}
+
 	// Fail here if the peer would reject the certificate, at either end of a connection.
 	var paths [][]*x509.Certificate
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
@@ -71,6 +73,7 @@ func (k *Keys) loadTLS() error {
 			return fmt.Errorf("%s cannot be verified with %s (%s): %w", files.cert(), files.ca(), Advice(err, renew), err)
 		}
 	}
+
 	if was := k.tls.Load(); was != nil && was.cert.Leaf.Subject.CommonName != leaf.Subject.CommonName {
 		return fmt.Errorf("%s belongs to node %s, but this node is %s", files.cert(), leaf.Subject.CommonName, was.cert.Leaf.Subject.CommonName)
 	}

@@ -26,6 +26,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		explainEnd(e, v)
 		return nil
 	}
+
 	t, now := v.Task, r.cfg.Now()
 	var kind api.KindStatus
 	for _, k := range st.Kinds {
@@ -42,6 +43,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		return err
 	}
 	refusal, isRefused := r.store.Leases.Refusal(v.ID) // the node had no disk space for the job's output
+
 	switch {
 	case v.Arriving != "" && !v.Ended(): // the job's data is still being fetched from the other node
 		e.Text, transfer = transfer, ""
@@ -128,6 +130,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 			return err
 		}
 	}
+
 	if t.IsDelayed() && !v.Ended() && !t.IsLocalOnly() {
 		addReason(e, "To run the job now: 'workmanager job reschedule %s'.", v.ID)
 	}

@@ -87,6 +87,7 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	err = k.run(ctx, func(node *url.URL) (retry, error) { return k.attempt(ctx, node) })
 	if err == nil && ctx.Err() != nil {
 		return nil, context.Cause(ctx)
@@ -99,6 +100,7 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 		k.http.CloseIdleConnections() // the idle connections may be dead too
 		return nil, err
 	}
+
 	code := jobs.CodeOf(err)
 	if r.isOldNode != nil && r.isOldNode(err) {
 		code = jobs.CodeNoRoute

@@ -301,6 +301,7 @@ var defaultWorkerName = sync.OnceValue(func() string {
 func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n int, batch *api.LeaseBatch) (*spool, http.Header, error) {
 	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	var input *spool
 	var ticket string
 	r := request{method: http.MethodPost, path: "/v1/work", query: waitQuery(min(o.Wait, jobs.MaxWait)), isBlob: true}
@@ -327,6 +328,7 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 	if isEnforcedByDefault := n == 0; o.EnforceTimeout != isEnforcedByDefault {
 		r.query.Set("enforce_timeout", strconv.FormatBool(o.EnforceTimeout))
 	}
+
 	r.decode = func(body io.Reader) error {
 		if input != nil {
 			input.Close()
@@ -352,6 +354,7 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 		}
 		return nil
 	}
+
 	head, err := c.do(callCtx, r)
 	if errors.Is(err, ErrTempDir) && ticket != "" {
 		l := newLease(c, ticket, o.Lease)

@@ -126,6 +126,7 @@ func (d *doctor) checkKeys() {
 			"%s is the directory of the whole pair and contains the CA's private key", d.Keys)
 		return
 	}
+
 	isOK := true
 	for name, secret := range map[string]bool{
 		keys.CAFile: false, keys.CertFile: false, keys.TokensFile: false,
@@ -149,6 +150,7 @@ func (d *doctor) checkKeys() {
 	if isOK {
 		d.add("keys", OK, "", "%s is complete, and other users cannot read the secrets", d.Keys)
 	}
+
 	expiry, err := keys.Check(keys.Files{Dir: d.Keys}, time.Now())
 	if err != nil {
 		const renew = "run 'workmanager init --out DIR --renew' on the machine with ca.key, then copy the directory to the node; no restart is needed"
@@ -192,6 +194,7 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 	if perm := fi.Mode().Perm(); perm&0o077 != 0 && !isContainerVolume(fi) {
 		d.add("data folder", Fail, "chmod 700 "+dir, "other users can read %s: its mode is %04o, and it holds the jobs' data", dir, perm)
 	}
+
 	var bytes int64
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // unreadable files are not counted
 		if err == nil && !e.IsDir() {
@@ -206,6 +209,7 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 		d.add("disk", Fail, "check the file system", "%v", err)
 		return
 	}
+
 	free, all := measured.Free, measured.Total
 	what := fmt.Sprintf("%s has %s of %s free; the database takes %s", dir, humanize.IBytes(uint64(free)), humanize.IBytes(uint64(all)), humanize.IBytes(uint64(bytes)))
 	fix := "free disk space or enlarge the disk; a shorter --retention makes room for new jobs, but a large database file from before 0.10.0 does not shrink"

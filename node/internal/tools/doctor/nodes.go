@@ -45,6 +45,7 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 			seen[st.Node] = st
 		}
 	}
+
 	for _, st := range seen {
 		if a := st.Peer.API; a != "" && !checkedAddrs[a] && seen[st.Peer.Node].Node == "" {
 			d.checkPort(ctx, st.Peer.Node+"'s API", a)
@@ -53,12 +54,14 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 			gossip = append(gossip, g)
 		}
 	}
+
 	isPeerUnresponsive := map[string]bool{} // by the peer's gossip address: its API accepts connections but does not respond
 	statuses := slices.SortedFunc(maps.Values(seen), func(a, b api.Status) int { return cmp.Compare(a.Node, b.Node) })
 	for _, st := range statuses {
 		d.checkStatus(st)
 		isPeerUnresponsive[st.Peer.Gossip] = d.unresponsive[st.Peer.API]
 	}
+
 	_, keyErr := os.Stat(filepath.Join(d.Keys, keys.GossipFile)) // keyErr matters only if --keys was given
 	for _, g := range gossip {
 		switch {
@@ -72,6 +75,7 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 			d.checkGossip(ctx, g)
 		}
 	}
+
 	versions := map[string][]string{}
 	for name, st := range seen {
 		version := display.Version(st.Version, st.Release)
