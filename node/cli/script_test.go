@@ -84,6 +84,7 @@ func runScripts(t *testing.T, dir string) {
 				e.Setenv(name, jobstest.ReserveAddr(e.T().(testing.TB)))
 			}
 			e.Setenv("OPEN", strings.Replace(e.Getenv("WORKMANAGER_NODE"), "127.0.0.1", "0.0.0.0", 1))
+			e.Setenv("WORKMANAGER_GOSSIP", "127.0.0.1:0")       // at the default port, a developer's node could join
 			e.Setenv("HOME", filepath.Join(e.WorkDir, ".home")) // only root can create the default, /no-home
 			for _, name := range []string{"AWS_EC2_METADATA_DISABLED", "GORACE"} {
 				e.Setenv(name, os.Getenv(name))

@@ -27,7 +27,7 @@ const database = "workmanager.db"
 // refused runs a node that must not start. It returns what stderr says.
 func refused(t testing.TB, code int, flags ...string) string {
 	t.Helper()
-	p := harness.Command(t, append([]string{"node", "--log-format", "text"}, flags...)...)
+	p := harness.Command(t, append([]string{"node", "--gossip", "", "--log-format", "text"}, flags...)...)
 	if p.Code != code {
 		t.Errorf("node %v: exit code %d, want %d: %s", flags, p.Code, code, p.Log.String())
 	}

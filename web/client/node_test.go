@@ -23,7 +23,7 @@ exec "$@"`
 func startNode(workers int) (url string, stop func()) {
 	dir := must(os.MkdirTemp(tempDir, "node"))
 	cmd := exec.Command("sh", "-c", untilStdinCloses, "sh", nodeBinary(), "node", "--data-dir", dir,
-		"--listen", "127.0.0.1:0", "--workers", strconv.Itoa(workers), "--output", "json")
+		"--listen", "127.0.0.1:0", "--gossip", "", "--workers", strconv.Itoa(workers), "--output", "json")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var log strings.Builder
 	cmd.Stderr = &log

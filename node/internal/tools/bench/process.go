@@ -100,6 +100,12 @@ func spawn(ctx context.Context, args ...string) (*child, time.Duration, error) {
 	return c, time.Since(c.begin), nil
 }
 
+// spawnNode starts a node without gossip. At the default gossip address, a node of the user could join it and
+// replicate the benchmark's jobs.
+func spawnNode(ctx context.Context, dir string, args ...string) (*child, time.Duration, error) {
+	return spawn(ctx, append([]string{"node", "--data-dir", dir, "--gossip", ""}, args...)...)
+}
+
 // startServer starts cmd with --listen on a free port, and waits for a response.
 func startServer(cmd *exec.Cmd, client *http.Client, scheme string) (*child, error) {
 	addr, err := freeAddr()

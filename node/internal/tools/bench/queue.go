@@ -103,7 +103,7 @@ func (b *queueBench) startNode(ctx context.Context, name string, args ...string)
 	if err != nil {
 		return nil, fmt.Errorf("create a folder for a node: %w", err)
 	}
-	c, _, err := spawn(ctx, append([]string{"node", "--data-dir", dir}, args...)...)
+	c, _, err := spawnNode(ctx, dir, args...)
 	return c, err
 }
 
@@ -399,7 +399,7 @@ func (b *queueBench) measureBacklog(ctx context.Context) error {
 		return nil
 	}
 	dir := filepath.Join(b.Dir, "backlog")
-	n, _, err := spawn(ctx, "node", "--data-dir", dir)
+	n, _, err := spawnNode(ctx, dir)
 	if err != nil {
 		return err
 	}
@@ -411,7 +411,7 @@ func (b *queueBench) measureBacklog(ctx context.Context) error {
 	if err := n.stop(); err != nil {
 		return err
 	}
-	n, startupTime, err := spawn(ctx, "node", "--data-dir", dir)
+	n, startupTime, err := spawnNode(ctx, dir)
 	if err != nil {
 		return err
 	}
