@@ -15,7 +15,7 @@ import (
 
 // hasCollided reports whether an attempt has overwritten the result of another job. was is the file's earlier stamp.
 func (b *resultTracker) hasCollided(j *Job, a *journal.Attempt, f journal.File, was journal.Stamp) bool {
-	other := b.results.LastOfFile(f.Name, was.Exists())
+	other := b.results.LastSuccessOfFile(f.Name, was.Exists()) // a failed attempt, even j's own, must not hide it
 	if other == nil {
 		return false
 	}

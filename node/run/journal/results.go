@@ -167,6 +167,16 @@ func (r *Results) LastOfFile(name string, isOld bool) *Attempt {
 	return r.index.byFile[name]
 }
 
+// LastSuccessOfFile is like LastOfFile, but considers only the attempts that have succeeded.
+func (r *Results) LastSuccessOfFile(name string, isOld bool) *Attempt {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if isOld {
+		r.refresh(Stamp{})
+	}
+	return r.index.doneByFile[name]
+}
+
 // FindWriter returns the attempt that has left a file in its present state, or else one that was cut off and may
 // have done so, or nil.
 func (r *Results) FindWriter(name string, now Stamp) *Attempt {
@@ -216,10 +226,11 @@ type resultIndex struct {
 	ownLog  string                // the name of this invocation's log, which is not read back
 	cursors map[string]*logCursor // by the name of the log
 
-	byFile  map[string]*Attempt
-	byJob   map[jobKey]*Attempt
-	started map[string][]*Attempt  // the attempts without an end, by their joined patterns
-	changed map[commandFile]string // the latest segment with the file in Author.Changed
+	byFile     map[string]*Attempt
+	doneByFile map[string]*Attempt // the latest success with each file, even if a failure has superseded it
+	byJob      map[jobKey]*Attempt
+	started    map[string][]*Attempt  // the attempts without an end, by their joined patterns
+	changed    map[commandFile]string // the latest segment with the file in Author.Changed
 }
 
 // commandFile identifies a file that a command names, by Author.Command and a key of Author.Programs.
@@ -244,7 +255,7 @@ func newResultIndex(dir string, now time.Time) resultIndex {
 	return resultIndex{
 		dir: dir, expiry: now.Add(-recordRetention), cursors: map[string]*logCursor{},
 		byFile: map[string]*Attempt{}, byJob: map[jobKey]*Attempt{}, started: map[string][]*Attempt{},
-		changed: map[commandFile]string{},
+		doneByFile: map[string]*Attempt{}, changed: map[commandFile]string{},
 	}
 }
 
@@ -263,6 +274,9 @@ func (x *resultIndex) add(a *Attempt) {
 	for _, f := range a.Files {
 		if a.isAtLeastAsRecent(x.byFile[f.Name]) {
 			x.byFile[f.Name] = a
+		}
+		if a.State == Done && a.isAtLeastAsRecent(x.doneByFile[f.Name]) {
+			x.doneByFile[f.Name] = a
 		}
 	}
 	started := slices.DeleteFunc(x.started[patterns], a.endsAttempt)

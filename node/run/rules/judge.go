@@ -329,13 +329,14 @@ func isFromHost(a *journal.Attempt, name string) bool {
 	return f != nil && f.Role == journal.Received
 }
 
-// JudgeCollision reports whether a success has replaced the result of another job. was is the file's earlier stamp.
+// JudgeCollision reports whether a success has replaced the result of another job. e.Other is the file's previous
+// success, and was is the file's stamp before the first attempt of e.Own's job.
 func JudgeCollision(e Contest, was journal.Stamp) bool {
 	name, other := e.File.Name, e.Other
 	// Only input files prove that the jobs differ. A different input line may just be an edit of this job's line.
 	isOtherFile := IsOfOtherJob(e.Own, other) && e.Own.IsFile && other.IsFile
 	switch {
-	case other.State != journal.Done, !e.IsListed && !isOtherFile:
+	case !e.IsListed && !isOtherFile:
 		return false
 	case e.File.Role == journal.Received && isFromHost(other, name):
 		return false
