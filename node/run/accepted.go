@@ -23,7 +23,7 @@ func (c *updateChecker) accept(j *JobSpec, u *rules.UpdateFacts) {
 		if r.Writer != nil {
 			continue
 		}
-		former := c.tracker.results.LastOfFile(r.Name, true)
+		former := c.tracker.results.LastOfFile(r.Name)
 		if former == nil {
 			continue
 		}
@@ -84,7 +84,7 @@ func (c *updateChecker) listAcceptances(u *rules.UpdateFacts, result string, may
 		all = append(all, a)
 	}
 	isOfKnownJob := mayBeShared && u.Last != nil
-	if a := c.tracker.results.LastOfFile(name, true); a != nil && !isOfKnownJob {
+	if a := c.tracker.results.LastOfFile(name); a != nil && !isOfKnownJob {
 		all = append(all, a)
 	}
 	return all

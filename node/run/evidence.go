@@ -163,7 +163,7 @@ func (b *resultTracker) findOutdated(j *Job) map[string]bool {
 	outdated := map[string]bool{}
 	for _, f := range listUntouchedResults(j) {
 		r := rules.ResultFacts{File: journal.File{Name: b.dir.resultName(f.Name), Stamp: f.Stamp}}
-		r.Writer = b.results.LastOfFile(r.Name, true)
+		r.Writer = b.results.LastOfFile(r.Name)
 		if r.Writer != nil && !r.IsUnfinished() && b.isEarlierResult(j, job(), r) {
 			outdated[f.Name] = rules.ExplainStale(&rules.UpdateFacts{Job: job()}, r) != ""
 		}

@@ -67,8 +67,8 @@ func (r renewer) retain(job *journal.Attempt, names []string) {
 	for _, name := range names {
 		accepted := acceptedName(name)
 		attempts = append(attempts,
-			results.LastOfFile(name, true),
-			results.LastOfFile(accepted, true),
+			results.LastOfFile(name),
+			results.LastOfFile(accepted),
 			results.LastOfJob(job.Line, []string{accepted}),
 		)
 	}

@@ -70,7 +70,7 @@ func (s *jobSource) hasMadeLink(name string) bool {
 		return false
 	}
 	name = s.dir.resultName(name)
-	a := s.results.LastOfFile(name, true)
+	a := s.results.LastOfFile(name)
 	return a != nil && a.Author.Command == s.command.hash && !isStdout(a, name)
 }
 

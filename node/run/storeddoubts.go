@@ -258,7 +258,7 @@ func (h doubtHistory) isLastWriter(id jobs.ID, name string) bool {
 	if h.tracker.results == nil {
 		return false
 	}
-	a := h.tracker.results.LastOfFile(h.tracker.dir.resultName(name), true)
+	a := h.tracker.results.LastOfFile(h.tracker.dir.resultName(name))
 	return a != nil && a.ID == id
 }
 
@@ -300,7 +300,7 @@ func (h doubtHistory) findInheritedDoubts(j *Job, placement rules.Placement) []j
 	var doubts []journal.Doubt
 	isSeen := map[*journal.Attempt]bool{nil: true}
 	for _, name := range slices.Sorted(maps.Keys(untouched)) {
-		a := h.tracker.results.LastOfFile(h.tracker.dir.resultName(name), true)
+		a := h.tracker.results.LastOfFile(h.tracker.dir.resultName(name))
 		if !isSeen[a] && a.Line == job.Line {
 			doubts = append(doubts, a.Doubts...)
 		}

@@ -112,7 +112,7 @@ func (c *updateChecker) isJobResult(u *rules.UpdateFacts, name string) bool {
 	if u.Last != nil && journal.FindFile(u.Last.Files, name) != nil {
 		return true
 	}
-	a := c.tracker.results.LastOfFile(name, true)
+	a := c.tracker.results.LastOfFile(name)
 	return a != nil && a.Line == u.Job.Line && a.Author.Command == u.Job.Author.Command
 }
 

@@ -99,5 +99,5 @@ func (l withLister) hasWritten(name string) bool {
 		isReplaceable := b.cfg.Update || isStdout(a, name)
 		return isReplaceable && a.Author.Declared == b.author.Declared
 	}
-	return isOwn(b.results.LastOfFile(name, true)) || isOwn(b.findWriter(name, journal.Stat(name)))
+	return isOwn(b.results.LastOfFile(name)) || isOwn(b.findWriter(name, journal.Stat(name)))
 }

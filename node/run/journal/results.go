@@ -156,18 +156,16 @@ func (r *Results) InputChanges(command string) map[Hash]InputChange {
 	return changes
 }
 
-// LastOfFile returns the latest attempt that is known to have written a file, or nil. If isOld is false, the file
-// is newer than this invocation, and no log is read.
-func (r *Results) LastOfFile(name string, isOld bool) *Attempt {
+// LastOfFile returns the latest attempt that is known to have written a file, or nil.
+func (r *Results) LastOfFile(name string) *Attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if isOld {
-		r.refresh(Stamp{})
-	}
+	r.refresh(Stamp{})
 	return r.index.byFile[name]
 }
 
-// LastSuccessOfFile is like LastOfFile, but considers only the attempts that have succeeded.
+// LastSuccessOfFile returns the latest successful attempt that has written a file, or nil. If isOld is false, the file
+// is newer than this invocation, and no log is read.
 func (r *Results) LastSuccessOfFile(name string, isOld bool) *Attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()

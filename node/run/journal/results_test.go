@@ -210,7 +210,7 @@ func TestResults_renewKeepsTheOrder(t *testing.T) {
 		w.end()
 		lookUp := func(results *Results) (all []*Attempt) {
 			for _, name := range names {
-				all = append(all, results.LastOfJob(Hash{}, []string{name}), results.LastOfFile(name, true))
+				all = append(all, results.LastOfJob(Hash{}, []string{name}), results.LastOfFile(name))
 			}
 			return all
 		}
@@ -245,7 +245,7 @@ func TestResults_renewYieldsToOtherInvocations(t *testing.T) {
 	old.end()
 	results := OpenResults(state, dir)
 	for _, name := range names {
-		results.Retain(results.LastOfFile(name, true))
+		results.Retain(results.LastOfFile(name))
 	}
 	other := beginResults(t, state, dir)
 	other.write(t, Done, "rewritten", 2, time.Now())
