@@ -398,6 +398,7 @@ func (b *queueBench) measureBacklog(ctx context.Context) error {
 	if b.Waiting == 0 {
 		return nil
 	}
+
 	dir := filepath.Join(b.Dir, "backlog")
 	n, _, err := spawnNode(ctx, dir)
 	if err != nil {
@@ -406,15 +407,18 @@ func (b *queueBench) measureBacklog(ctx context.Context) error {
 	if _, err := submit(ctx, n.url, b.Waiting, 1<<40); err != nil {
 		return errors.Join(err, n.stop())
 	}
+
 	conditions := fmt.Sprintf("%d waiting jobs", b.Waiting)
 	loaded := n.rssBytes()
 	if err := n.stop(); err != nil {
 		return err
 	}
+
 	n, startupTime, err := spawnNode(ctx, dir)
 	if err != nil {
 		return err
 	}
+
 	var took []time.Duration
 	for range 200 {
 		begin := time.Now()
@@ -425,6 +429,7 @@ func (b *queueBench) measureBacklog(ctx context.Context) error {
 		took = append(took, time.Since(begin))
 	}
 	slices.Sort(took)
+
 	b.add(Figure{Name: "resident memory", Value: float64(loaded) / 1e6, Unit: "MB", Note: conditions + ", right after submission"})
 	b.add(Figure{Name: "resident memory, restarted", Value: float64(n.rssBytes()) / 1e6, Unit: "MB", Note: conditions})
 	b.add(Figure{Name: "start-up", Value: startupTime.Seconds(), Unit: "s", Note: conditions + ", until /readyz responds"})
