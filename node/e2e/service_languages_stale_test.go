@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -62,10 +60,7 @@ func TestClients_leaveAStaleNode(t *testing.T) {
 		staying = append(staying, startReaders(released.with(p.nodeVariable()), id)...)
 	}
 
-	database := filepath.Join(p.a.Dir, "workmanager.db")
-	if err := os.Rename(database, database+".away"); err != nil {
-		t.Fatal(err)
-	}
+	moveBack := moveDatabase(t, p.a)
 	finish()
 	for _, reader := range leaving {
 		reader.AwaitText("completed")
@@ -89,9 +84,7 @@ func TestClients_leaveAStaleNode(t *testing.T) {
 	}
 
 	// Released clients, and those with one address, wait for the repair.
-	if err := os.Rename(database+".away", database); err != nil {
-		t.Fatal(err)
-	}
+	moveBack()
 	for _, reader := range staying {
 		reader.AwaitText("completed")
 	}

@@ -22,6 +22,22 @@ import (
 	"workmanager/node/e2e/harness"
 )
 
+// moveDatabase renames the database of n, and returns once n refuses writes. A node caches its check of the path, so it
+// may still store what arrives just after the rename.
+func moveDatabase(t *testing.T, n *pairNode) (moveBack func()) {
+	t.Helper()
+	database := filepath.Join(n.Dir, "workmanager.db")
+	jobstest.Check(t, os.Rename(database, database+".away"))
+
+	harness.Poll(t, harness.SyncTimeout, "the node refuses writes", func() string {
+		if n.Status().Writable {
+			return "it is writable"
+		}
+		return ""
+	})
+	return func() { jobstest.Check(t, os.Rename(database+".away", database)) }
+}
+
 // Guarantee: hung-nodes.
 func TestPair_commandsLeaveANodeWhoseDatabaseWasMoved(t *testing.T) {
 	tier.Long(t)
@@ -43,8 +59,7 @@ func TestPair_commandsLeaveANodeWhoseDatabaseWasMoved(t *testing.T) {
 	})
 	id := p.a.Submit("k", "")
 
-	database := filepath.Join(p.a.Dir, "workmanager.db")
-	jobstest.Check(t, os.Rename(database, database+".away"))
+	moveDatabase(t, p.a)
 	p.b.Enqueue("data", 1)
 	p.b.Cancel(id)
 	lease, _ := p.b.Take("cat", "")
