@@ -7,7 +7,10 @@ import (
 
 // Aliases of types moved to other packages.
 type (
+	// Queue is the result of the deprecated [Node.Queue]. What release 0.15.0 exports through it stays. Later
+	// additions are unsupported, and may be removed.
 	Queue = queue.Queue
+
 	Fleet = fleet.Config
 )
 

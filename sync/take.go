@@ -129,7 +129,7 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 
 // receive commits a chunk, unless this node counts as unable to store because of its blob files.
 func (co *core) receive(ctx context.Context, c jobs.Chunk) ([]jobs.Changed, error) {
-	if err := co.blobFailure(); err != nil {
+	if err := co.BlobFailure(); err != nil {
 		return nil, err
 	}
 	return co.store.Receive(ctx, c)

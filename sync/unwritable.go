@@ -30,11 +30,7 @@ type BlobFiles interface {
 // BlobFailure returns an error if this node cannot write blob files, and leaves the work to a peer that can store. The
 // node then stores none of the peer's rows, so that the peer does not wait for it to confirm a blob. Without such a
 // peer it keeps serving, since jobs with small blobs need no file.
-//
-// It is not a method, because the methods of Engine are part of the supported API.
-func BlobFailure(e *Engine) error { return e.blobFailure() }
-
-func (co *core) blobFailure() error {
+func (co *core) BlobFailure() error {
 	if co.files == nil {
 		return nil
 	}

@@ -117,7 +117,7 @@ func (r *Reader) Readiness() (api.Status, error) {
 	if err := r.WriteError(); err != nil {
 		return api.Status{}, err
 	}
-	if peersync.BlobFailure(r.pair) != nil { // the error has a path, and the route needs no token
+	if r.pair.BlobFailure() != nil { // the error has a path, and the route needs no token
 		return api.Status{}, jobs.Errorf(jobs.CodeUnavailable, "this node cannot write blob files; 'workmanager status' has the details")
 	}
 

@@ -10,7 +10,6 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 	"workmanager/jobs/store"
-	peersync "workmanager/sync"
 )
 
 // This file receives blobs. A client may upload a blob to either node, and then submit jobs that name
@@ -35,7 +34,7 @@ func (b *Blobs) mayPeerStore() bool {
 	if !b.pair.Connected() {
 		return false
 	}
-	return b.blobs.Files().WriteError() == nil || peersync.BlobFailure(b.pair) != nil
+	return b.blobs.Files().WriteError() == nil || b.pair.BlobFailure() != nil
 }
 
 // ReceiveOutput receives the output of the lease that ticket identifies.
