@@ -28,7 +28,7 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "edeed75c"
+const lastRelease = "a8a76005"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 // Migrating a million jobs needs about 90 MB of memory.
@@ -136,6 +136,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{releaseWithoutReferrals, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutWaitForCopy, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutOutputMargin, releaseFeatures, []string{"--keep-inputs"}},
+		{releaseWithoutStaleHeader, releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.commit, func(t *testing.T) {
 			t.Parallel()
