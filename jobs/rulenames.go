@@ -137,6 +137,14 @@ const (
 	RulePausePostpones     = "S4" // a pause postpones a deadline by its own length, and never restarts it
 )
 
+// Rules for a node that stops or returns. They have no constants, which would be supported API for ever.
+//
+//	R1  a node that shuts down first finishes its open lease rounds and pulls, and the peer's pulls of its results
+//	R2  after a start or a pause, a node is behind until its peer has echoed a new ack token
+//	R2b the peer echoes that token only after the lease rounds and pulls that it had begun
+//	R2c the peer takes over no hash job while it is about to echo that token
+//	R3  after a pause, a node withholds a lease that its peer has superseded
+
 // Rules for the start of a job's work; see Task.Started.
 //
 // These names exist only for this project's tests; see [Broken].

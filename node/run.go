@@ -21,8 +21,9 @@ const (
 	// not expire, so this only refreshes the progress shown.
 	heartbeat = 500 * time.Millisecond
 	// Timeouts of the steps of a shutdown, which should take under five seconds in all.
-	// handoverTimeout, counted from the start of the shutdown, bounds the wait for the peer to
-	// read the last rows. serverTimeout then bounds the wait for open requests to finish.
+	// Counted from the start of the shutdown, finishTimeout bounds the wait for open leases and pulls, and
+	// handoverTimeout the wait for the peer to read the last rows. serverTimeout then bounds the wait for other requests.
+	finishTimeout   = time.Second
 	handoverTimeout = 2 * time.Second
 	serverTimeout   = 1500 * time.Millisecond
 )
@@ -124,6 +125,8 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	handover, endHandover := context.WithTimeout(context.WithoutCancel(ctx), handoverTimeout)
 	defer endHandover()
+	finish, endFinish := context.WithTimeout(handover, finishTimeout)
+	defer endFinish()
 
 	// Stop serving clients first, so that no new work arrives.
 	n.api.Stop()
@@ -131,12 +134,19 @@ func (n *Node) Run(ctx context.Context) error {
 	n.tasks.Stop()
 	stopWork()
 	await(scheduler, actions, indexing, localWorker, verifying, queueLoop, taskLoop, retention, blobChecks, rebalancing, keyReload, history, notifier, profiles)
+
+	// The peer would repeat a lease or a delivery that it has not read.
 	if n.store.Err() == nil {
+		if n.pair.IsFeedArriving() {
+			n.pair.AwaitDecisions(finish)
+			n.queue.AwaitHolds(finish)
+		}
 		n.pair.HandOver(handover)
 	}
 	n.pair.Stop()
 	stopReplicating()
 	await(pair)
+
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), serverTimeout)
 	if err := n.server.Shutdown(bounded); err != nil {
 		_ = n.server.Close() // the grace period for open requests is over

@@ -95,6 +95,7 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 		co.mon.count.resets.Add(1)
 	}
 	r.End.AckToken = co.out.ackToken
+	co.out.hasSentEnd = !c.More
 	co.mu.Unlock()
 	return r, nil
 }

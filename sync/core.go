@@ -37,6 +37,7 @@ type core struct {
 	peer             *peerView
 	feedReader       feedReader
 	splitBrain       splitBrain
+	decisions        decisions
 	headHistory      headHistory // past heads of this node's feed, for the peer's lag and to select rows old enough to compare
 	floorRound       floorRound
 	wantedFloor      time.Time // see WantFloor
@@ -44,6 +45,7 @@ type core struct {
 	initialParkedEnd uint64 // parked jobs numbered below this arrived before the first full read of the peer's feed ended
 
 	awakeAt time.Time // when this process was last seen running, by the system's clock; zero unless tickLoop runs
+	pauses  int       // how often a pause has made this node behind
 
 	publishedState State           // the node's state, as last logged
 	stateCtx       context.Context // cancelled and replaced when publishedState changes

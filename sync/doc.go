@@ -77,6 +77,7 @@
 //	floor.go       the rounds that raise the floor; yield.go decides how far
 //	state.go       the state of the session, and when the peer counts as dead
 //	nodestate.go   whether this node is current, behind or alone
+//	decisions.go   the open leases, pulls and takeovers, for which a stop and a returning peer wait
 //	pause.go       notices that this process has stood still
 //	lag.go         how long ago each node last read the other's feed to its end
 //	outbound.go    outbound: this node's rows until the peer confirms them; tail.go caches the newest

@@ -10,6 +10,14 @@ import (
 // handoverPoll is how often HandOver checks whether the peer has confirmed everything.
 const handoverPoll = 5 * time.Millisecond
 
+type handoverState uint8
+
+const (
+	handoverNotBegun handoverState = iota
+	handoverBegun
+	handoverDone // the peer has everything
+)
+
 // HandOver returns when the peer has all committed rows and their blobs, when the peer is not alive, or when ctx is
 // done. Run must still be running, and Stop must follow.
 func (o *outbound) HandOver(ctx context.Context) {
@@ -25,12 +33,39 @@ func (o *outbound) HandOver(ctx context.Context) {
 func (o *outbound) tryHandOver() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.pair.Paired() || !o.state.isFeedArriving() {
+	if !o.pair.Paired() {
 		return true
 	}
-	hasRows := o.state.peerCursor.At >= o.lastToSend && len(o.waiters.byID) == 0
-	o.hasHandedOver = hasRows && o.peerParkedFrom == 0
-	return o.hasHandedOver
+	o.handover = handoverBegun
+	if !o.state.isFeedArriving() {
+		return true
+	}
+
+	isWriting := len(o.waiters.byID) > 0 || o.leaseCommits > 0
+	if isWriting || o.state.peerCursor.At < o.lastToSend || o.peerParkedFrom != 0 {
+		return false
+	}
+	o.handover = handoverDone
+	return true
+}
+
+// BeginLeases reports whether leases may be committed, which is so until HandOver is called. If they may, the caller must
+// call EndLeases after the commit. HandOver waits for that.
+func (o *outbound) BeginLeases() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.handover != handoverNotBegun {
+		return false
+	}
+	o.leaseCommits++
+	return true
+}
+
+// EndLeases ends what BeginLeases has begun.
+func (o *outbound) EndLeases() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.leaseCommits--
 }
 
 // HasHandedOver reports whether HandOver has found that the peer has everything. This node is then about to stop, so
@@ -39,5 +74,5 @@ func (o *outbound) tryHandOver() bool {
 func (o *outbound) HasHandedOver() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.hasHandedOver
+	return o.handover == handoverDone
 }

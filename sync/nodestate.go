@@ -17,7 +17,8 @@ const (
 	// StateCurrent is the state of a node that follows its peer, whatever the lag, or has no peer.
 	StateCurrent State = iota
 	// StateBehind lasts from a start, a pause of the process or a failure to store the peer's rows, until the peer's
-	// feed is read to its end. Jobs that look queued may have ended, so the node leaves decisions to its peer.
+	// feed is read to its end; see also rejoin. Jobs that look queued may have ended, so the node leaves decisions to
+	// its peer.
 	StateBehind
 	// StateAlone is the state of a node that cannot get a more recent copy of the jobs, and so decides from its own copy,
 	// as during a network partition. It lasts until each node has read the other's feed to its end.
@@ -29,8 +30,12 @@ func (s State) String() string {
 	return [...]string{"current", "behind", "alone"}[s]
 }
 
-// maxBehindWait bounds how long a request for a lease waits at a node that is behind.
-const maxBehindWait = 10 * time.Second
+const (
+	// maxBehindWait bounds how long a request for a lease waits at a node that is behind.
+	maxBehindWait = 10 * time.Second
+	// maxRejoinWait bounds the wait for the peer's echo, which never comes if the link works only one way.
+	maxRejoinWait = 2 * time.Second
+)
 
 // nodeState is the one function that decides the state; mu is held.
 func (co *core) nodeState(now time.Time) State {
@@ -73,6 +78,7 @@ type feedReader struct {
 	startedAt time.Time // when the latest commit of a chunk began
 	err       error     // why the latest commit failed, or nil
 	notBefore time.Time // the reply to an earlier request is stored, but is too old to show that the node has caught up
+	rejoin    rejoin
 
 	// The feed is read in passes. The current pass began at passFrom, and ends at passTo, the peer's head when it began.
 	passFrom, passTo jobs.LSeq
@@ -86,6 +92,8 @@ func (in *feedReader) record(now, askedAt time.Time, c *jobs.Chunk, err error, i
 	case err != nil, now.Sub(in.startedAt) >= stallTimeout:
 		in.progress = readingAfterFailure
 	case askedAt.Before(in.notBefore) && !now.Before(in.notBefore): // now is earlier only if the clock was set back
+	case !c.More && in.isReturning() && in.rejoin.step != rejoinHeard:
+		in.rejoin.step = max(in.rejoin.step, rejoinAtEnd)
 	case !c.More:
 		in.progress = readToEnd
 	case in.progress == awaitingPeer: // the new peer has jobs, so this node may be an empty replacement for a lost node
@@ -97,6 +105,45 @@ func (in *feedReader) record(now, askedAt time.Time, c *jobs.Chunk, err error, i
 	if !in.isBehind() {
 		in.passFrom, in.passTo = 0, 0
 	}
+}
+
+// rejoin is the end of the catch-up after a start or a pause. The peer decides alone until it has heard from this node,
+// so the first end of its feed is not enough. This node then issues an ack token, which the peer echoes once it has
+// finished those decisions. Only a read that is requested after the echo makes this node current.
+//
+// Waiting for the peer's StateAlone to end would not work, since that waits for this node.
+type rejoin struct {
+	step     rejoinStep
+	token    uint64
+	issuedAt time.Time
+}
+
+type rejoinStep uint8
+
+const (
+	rejoinReading rejoinStep = iota
+	rejoinAtEnd
+	rejoinAwaitingEcho
+	rejoinHeard
+)
+
+// advanceRejoin is called before each request for the peer's feed; mu is held.
+func (co *core) advanceRejoin(now time.Time) {
+	r := &co.feedReader.rejoin
+	switch r.step {
+	case rejoinAtEnd:
+		*r = rejoin{step: rejoinAwaitingEcho, token: co.out.issueToken(), issuedAt: now}
+	case rejoinAwaitingEcho:
+		if co.out.ackedToken >= r.token || now.Sub(r.issuedAt).Abs() >= maxRejoinWait {
+			r.step = rejoinHeard
+		}
+	}
+}
+
+// isPeerBehindAtEnd reports whether the peer was sent the end of this node's feed, and yet is behind; mu is held.
+func (co *core) isPeerBehindAtEnd(now time.Time) bool {
+	isBehind := co.peer.load.IsBehind && !co.peer.load.IsStale
+	return isBehind && co.state.isPeerResponsive(now) && co.out.hasSentEnd
 }
 
 // recordCutOff notes that the feed does not arrive. A node that has read it to the end before keeps serving when the
@@ -113,10 +160,14 @@ func (in *feedReader) isBehind() bool {
 	return in.progress == readingAfterStart || in.progress == readingAfterFailure || in.progress == readingAfterPause
 }
 
+func (in *feedReader) isReturning() bool {
+	return in.progress == readingAfterStart || in.progress == readingAfterPause
+}
+
 // isAwaitingEnd reports whether a reply that ends the feed would change the node's state, even if it has no rows. After
 // a failure, such a reply does not prove that the disk works.
 func (in *feedReader) isAwaitingEnd() bool {
-	return in.progress == readingAfterStart || in.progress == readingAfterPause || in.progress == readingAlone
+	return in.isReturning() || in.progress == readingAlone
 }
 
 // isFeedGrowingTooFast reports whether c ends a pass during which the feed has grown by more than half of what the
@@ -157,8 +208,11 @@ type splitBrain struct {
 	head   jobs.LSeq // head of this node's feed when it last served without having read the peer's feed to the end
 }
 
-// refreshNodeState records the start and end of a split, and publishes a change of the state; mu is held.
+// refreshNodeState records the start and end of a split and of the peer's rejoin, and publishes a change of the state;
+// mu is held.
 func (co *core) refreshNodeState(now time.Time) {
+	co.decisions.observePeer(now, co.isPeerBehindAtEnd(now))
+
 	isCutOff := co.state.isCutOff && co.pair.Paired()
 	if isCutOff {
 		co.feedReader.recordCutOff(now)

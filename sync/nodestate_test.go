@@ -16,6 +16,8 @@ type stateTest struct {
 	*core
 	now    time.Time
 	backTo jobs.LSeq // of this node's cursor
+
+	isUnheard bool // the peer echoes no ack token
 }
 
 // pass lets time pass in steps, with a frame before each if hasFrames.
@@ -30,7 +32,19 @@ func (s *stateTest) pass(d time.Duration, hasFrames bool) {
 }
 
 // commit records the commit of a chunk that ends at the given position of a feed with the given head.
-func (s *stateTest) commit(at, head jobs.LSeq, err error) { s.commitReply(s.now, at, head, err) }
+// A node that rejoins sends its requests until one has followed the peer's echo.
+func (s *stateTest) commit(at, head jobs.LSeq, err error) {
+	for range 3 {
+		s.advanceRejoin(s.now)
+		s.commitReply(s.now, at, head, err)
+		if !s.isUnheard {
+			s.out.ackedToken = s.out.ackToken
+		}
+		if !s.feedReader.isReturning() || at < head {
+			return
+		}
+	}
+}
 
 // commitReply is commit for a chunk that was requested at askedAt.
 func (s *stateTest) commitReply(askedAt time.Time, at, head jobs.LSeq, err error) {
@@ -88,6 +102,8 @@ func TestNodeState(t *testing.T) {
 	noBlobRoom := func(s *stateTest) { s.peer.recordRoom(0) }
 	refills := func(s *stateTest) { s.backTo = 5 }
 	peerRefills := func(s *stateTest) { s.state.peerCursor = jobs.Cursor{At: 9, SeenHead: 9, BackTo: 5} }
+	unheard := func(s *stateTest) { s.isUnheard = true }
+	frames := func(d time.Duration) func(*stateTest) { return func(s *stateTest) { s.pass(d, true) } }
 	outrun := events{read(10, 100), read(100, 200)}
 
 	for _, c := range []struct {
@@ -99,6 +115,11 @@ func TestNodeState(t *testing.T) {
 		{"a catch-up of any length", events{readPart, slowRows}, StateBehind},
 		{"read to the end", events{readPart, readAll}, StateCurrent},
 		{"lag on a slow link", events{readAll, readPart, slowRows}, StateCurrent},
+
+		{"unheard after the start", events{unheard, readAll, frames(maxRejoinWait - stepInterval), readAll}, StateBehind},
+		{"unheard after a pause", events{readAll, paused, unheard, readAll}, StateBehind},
+		{"unheard for too long", events{unheard, readAll, frames(maxRejoinWait), readAll}, StateCurrent},
+		{"unheard for too long, and no later read", events{unheard, readAll, frames(maxRejoinWait)}, StateBehind},
 
 		{"a peer joins", events{unpaired}, StateCurrent},
 		{"a peer with many jobs joins", events{unpaired, readPart}, StateBehind},

@@ -25,11 +25,13 @@ type outbound struct {
 	lastUrgent     jobs.LSeq // like lastToSend, but ignores rows that only report a lease
 	requesterBoot  jobs.ID   // the peer's boot in its last request
 	peerParkedFrom jobs.LSeq // ParkedFrom in the peer's last request
+	hasSentEnd     bool      // the latest reply to the peer ends the feed
 	ackToken       uint64    // the newest ack token issued (see effects.go); a write waits until the peer echoes it
 	dueToken       uint64    // the newest token that ends a long poll even without rows
 	ackedToken     uint64    // the newest token that the peer has returned
 	wake           chan struct{}
-	hasHandedOver  bool
+	leaseCommits   int // see BeginLeases
+	handover       handoverState
 }
 
 // confirm records a request of the peer, and completes the waits for the rows that the request confirms. The argument

@@ -50,13 +50,23 @@ func (co *core) notePause() {
 
 	co.mon.log.Info("this process was paused; catching up with the peer", "for", gap.Round(time.Millisecond))
 	now := co.now()
+	co.pauses++
 	if !co.feedReader.isBehind() {
 		co.feedReader.progress = readingAfterPause
 	}
 	co.feedReader.notBefore = now
+	co.feedReader.rejoin = rejoin{}
 	if co.state.isCutOff {
 		co.state.recheckPeer(now)
 	}
 	co.state.Tick(now)
 	co.refreshNodeState(now)
+}
+
+// Pauses returns how often this process has stood still for so long that the peer may have decided alone.
+func (co *core) Pauses() int {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	co.notePause()
+	return co.pauses
 }

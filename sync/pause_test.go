@@ -20,11 +20,17 @@ func (co *core) simulatePause(d time.Duration) {
 func newCurrentPair(t *testing.T, now func() time.Time) (a, b *shelved) {
 	t.Helper()
 	a, b = newShelved("a", 1, now), newShelved("b", 2, now)
-	for range 2 {
+	rejoinBoth(t, a, b)
+	return a, b
+}
+
+// rejoinBoth carries requests until each node may have read to the end, had its ack token echoed, and read again.
+func rejoinBoth(t *testing.T, a, b *shelved) {
+	t.Helper()
+	for range 5 {
 		carry(t, a, b)
 		carry(t, b, a)
 	}
-	return a, b
 }
 
 // checkPause pauses b while a reply is in transit, and returns the first violation.
@@ -53,7 +59,7 @@ func checkPause(t *testing.T) error {
 	case b.Ask().Wait != 0:
 		return errors.New("b stays behind for a whole long poll")
 	}
-	carry(t, a, b)
+	rejoinBoth(t, a, b)
 	if b.State() != StateCurrent || !b.s.has(missed.ID) || b.Ask().Wait == 0 {
 		return fmt.Errorf("after a later request, b is %s and asks with a wait of %v", b.State(), b.Ask().Wait)
 	}
@@ -127,7 +133,7 @@ func TestPause_leaseRequestWaitsOnlyForTheCatchUp(t *testing.T) {
 		done := make(chan error)
 		go func() { done <- b.AwaitCatchUp(context.Background(), time.Minute, nil) }()
 		synctest.Wait()
-		carry(t, a, b)
+		rejoinBoth(t, a, b)
 		if err := <-done; err != nil || time.Since(wokeAt) > 0 {
 			t.Errorf("AwaitCatchUp = %v after %v", err, time.Since(wokeAt))
 		}

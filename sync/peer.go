@@ -19,6 +19,8 @@ type Peer struct {
 	Alive   bool // according to gossip
 	Gone    bool // the peer's jobs may be taken over
 
+	IsRejoining bool // the peer is behind, but is about to serve
+
 	Load      Load
 	LoadFresh bool
 	FleetAt   time.Time // when Load.Fleet was last sent, zero if the peer has no fleet
@@ -80,6 +82,7 @@ func (co *core) snapshot() Peer {
 			Strangers: c.rejectedNodes.Load(), CopiesIn: c.copiesIn.Load(), CopiesOut: c.copiesOut.Load(), CopiesDropped: c.copiesDropped.Load(),
 			FloorRounds: c.floorRounds.Load(), Stolen: c.stolen.Load(), Resets: c.resets.Load()},
 	}
+	p.IsRejoining = co.decisions.isPeerRejoining(now)
 	p.Parked, p.ParkedFor = co.parkedStats()
 	if p.Parked > 0 {
 		p.ParkedWhy = co.peer.fetchErr

@@ -16,6 +16,9 @@ func (co *core) Ask() wire.Request {
 	co.mu.Lock()
 	defer co.mu.Unlock()
 	co.notePause()
+	now := co.now()
+	co.advanceRejoin(now)
+
 	effects, to := co.effects.next()
 	wait := wire.MaxPark
 	hasMoreEffects := len(effects) < len(co.effects.list)
@@ -26,8 +29,13 @@ func (co *core) Ask() wire.Request {
 	if co.feedReader.err != nil { // the last commit failed and this one probably will too, so ask for little
 		rows = 1
 	}
-	return wire.Request{Identity: co.pair.me, Effects: co.withoutParked(effects), EffectsTo: to, ParkedFrom: co.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: co.isComplete(), Now: co.now(),
-		AckTokenBoot: co.peer.ackTokenBoot, AckToken: co.peer.ackToken, Unlisted: co.gossip != nil && co.state.isGossipDead, Wait: wait, Rows: rows, Bytes: wire.MaxChunkBytes}
+
+	req := wire.Request{Identity: co.pair.me, Effects: co.withoutParked(effects), EffectsTo: to, ParkedFrom: co.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: co.isComplete(), Now: now,
+		Unlisted: co.gossip != nil && co.state.isGossipDead, Wait: wait, Rows: rows, Bytes: wire.MaxChunkBytes}
+	if co.decisions.mayEcho(now) {
+		req.AckTokenBoot, req.AckToken = co.peer.ackTokenBoot, co.peer.ackToken
+	}
+	return req
 }
 
 // errInvalidResponse means that a reply is not valid in the protocol.

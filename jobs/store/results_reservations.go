@@ -127,6 +127,21 @@ func (h *Holds) Release(n uint64) {
 	h.end(n)
 }
 
+// lastResults returns the last result of each hold that has any, by the hold's number.
+func (h *Holds) lastResults(now time.Time) map[uint64]jobs.ID {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.expire(now)
+
+	last := map[uint64]jobs.ID{}
+	for n, x := range h.all {
+		if len(x.ids) > 0 {
+			last[n] = x.ids[len(x.ids)-1]
+		}
+	}
+	return last
+}
+
 // end is Release with mu held.
 func (h *Holds) end(n uint64) {
 	x := h.all[n]

@@ -15,7 +15,7 @@ import (
 func TestProgramMutants(t *testing.T) {
 	defer func() { jobs.Break = "" }()
 	all := slices.Concat(blobScenarios, claimScenarios, limitScenarios, groupScenarios, behindScenarios, moreBehindScenarios, livenessScenarios,
-		slowScenarios, pauseScenarios, lagScenarios, startScenarios)
+		slowScenarios, pauseScenarios, lagScenarios, startScenarios, restartScenarios)
 	for _, s := range all {
 		if len(s.mutants) == 0 {
 			continue

@@ -320,6 +320,12 @@ func (n *virtualNode) setReadDelay(perRow time.Duration) {
 	n.readDelay.Store(int64(perRow))
 }
 
+// setCommitTime makes each transaction of n take d. It must be 0 at a start, when several goroutines take the writer's
+// mutex: one that waits for a mutex stops the virtual time.
+func (n *virtualNode) setCommitTime(d time.Duration) {
+	n.fuse.delay.Store(int64(d / beforeNextCommit))
+}
+
 // delayRead waits for the read delay, or until stopped is closed.
 func (n *virtualNode) delayRead(stopped <-chan struct{}) {
 	start := time.Now()
@@ -347,11 +353,13 @@ func (n *virtualNode) blobPath(blob []byte) string {
 type fuse struct {
 	atomic.Int64
 	stall atomic.Pointer[context.Context] // if not nil, each check waits until it is done
+	delay atomic.Int64                    // a time.Duration that each check takes
 }
 
 const beforeNextCommit = 2
 
 func (f *fuse) Check() error {
+	time.Sleep(time.Duration(f.delay.Load()))
 	if ctx := f.stall.Load(); ctx != nil {
 		<-(*ctx).Done()
 	}
@@ -410,11 +418,16 @@ func (n *virtualNode) block(blocked map[string]chan struct{}, what, route string
 }
 
 // unblockRequests ends blockRequests for one route.
-func (n *virtualNode) unblockRequests(route string) {
-	n.p.logf("unblock the requests of %s at %s", route, n)
+func (n *virtualNode) unblockRequests(route string) { n.unblockRoute(n.requests, "requests", route) }
+
+// unblockResponses ends blockResponses for one route.
+func (n *virtualNode) unblockResponses(route string) { n.unblockRoute(n.responses, "responses", route) }
+
+func (n *virtualNode) unblockRoute(blocked map[string]chan struct{}, what, route string) {
+	n.p.logf("unblock the %s of %s at %s", what, route, n)
 	n.mu.Lock()
-	close(n.requests[route])
-	delete(n.requests, route)
+	close(blocked[route])
+	delete(blocked, route)
 	n.mu.Unlock()
 	synctest.Wait()
 }

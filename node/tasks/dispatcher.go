@@ -36,7 +36,6 @@ type Dispatcher struct {
 
 	stopping chan struct{}
 	stopOnce sync.Once
-	grantMu  sync.RWMutex // read-locked while leases are committed
 
 	queues     waitQueues
 	turns      turnTable

@@ -31,6 +31,10 @@ const (
 	maxDisputedGroups = 4096 // bounds a disputeTable
 )
 
+// orderedHolder is the holder of the claims that a node sends for ordered jobs, so that it may repeat them. Such a claim
+// leads to no lease if an earlier job of the group arrives meanwhile, as often happens when the peer has just returned.
+const orderedHolder = "group"
+
 // groupKey identifies a group.
 type groupKey struct{ owner, key string }
 

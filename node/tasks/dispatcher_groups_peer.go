@@ -129,7 +129,7 @@ func (d *Dispatcher) confirmPermits(ctx context.Context, questions []jobs.Permit
 	for i, q := range questions {
 		attempt := jobs.Claim{ID: q.ID, Attempt: q.Attempt}
 		switch {
-		case isArbiter && d.isClaimed(attempt):
+		case isArbiter && d.isClaimed(jobs.Claim{ID: q.ID, Attempt: q.Attempt, Holder: orderedHolder}):
 			answers[i] = jobs.AlreadyTaken
 		case !isReady[attempt]:
 			answers[i] = jobs.OutOfOrder

@@ -21,8 +21,6 @@ func (d *Dispatcher) commitOrders(ctx context.Context, batch []jobs.Order) ([]jo
 	h := store.HandOff{Grant: r.grants[0], IsValid: func() bool {
 		return r.queue.hasNoReadyJob() && !d.isStopping() && d.decidesClaims() // see commitGrants
 	}}
-	d.grantMu.RLock()
-	defer d.grantMu.RUnlock()
 	out, err := d.taskTable.SubmitTo(ctx, batch, &h)
 	if err != nil || h.Lease == nil {
 		d.unclaim(claimOf(h.Job)) // the worker keeps waiting

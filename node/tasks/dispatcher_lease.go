@@ -49,6 +49,7 @@ func (d *Dispatcher) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.T
 			defer d.workers.endRequest(workerKey{kind, q.Owner, q.Worker})
 		}
 	}
+
 	if q.Wait, err = d.awaitCatchUp(ctx, q.Wait); err != nil {
 		return nil, cmp.Or(ctx.Err(), err)
 	}
@@ -59,8 +60,14 @@ func (d *Dispatcher) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.T
 		end := d.workers.beginFleetRequest(in, w)
 		defer end()
 	}
+
+	pauses := d.pair.Pauses()
 	queue.add(w)
 	d.await(ctx, queue, w)
+	if len(w.leases) > 0 && d.catchUpAfterPause(ctx, pauses) {
+		w.leases = slices.DeleteFunc(w.leases, func(l jobs.TaskLease) bool { return d.isSuperseded(ctx, l.Job.ID, &l.Task) })
+	}
+
 	if len(w.leases) > 0 {
 		d.workers.recordRenewal(q.Worker) // the request may have waited for longer than activeWindow
 		return w.leases, nil
@@ -134,6 +141,10 @@ func (d *Dispatcher) LeaseJob(ctx context.Context, id jobs.ID, worker string, tt
 	if _, err := d.awaitCatchUp(ctx, jobs.MaxWait); err != nil {
 		return jobs.Outcome{}, err
 	}
+	if d.isStopping() && d.pair.Paired() {
+		return jobs.Outcome{}, commit.ErrStopping
+	}
+
 	v, err := d.commit.Job(ctx, id)
 	if err == nil {
 		err = checkOwner(ctx, &v.Job)
@@ -146,11 +157,11 @@ func (d *Dispatcher) LeaseJob(ctx context.Context, id jobs.ID, worker string, tt
 		submitterOrders[0].TTL = 0
 	}
 	out, err := d.commitWithSubmitterLeases(ctx, submitterOrders, func() ([]jobs.Outcome, error) {
-		d.grantMu.RLock()
-		defer d.grantMu.RUnlock()
-		if d.isStopping() && d.pair.Paired() {
+		if !d.pair.BeginLeases() {
 			return nil, commit.ErrStopping
 		}
+		defer d.pair.EndLeases()
+
 		out, err := d.leases.LeaseJob(ctx, id, worker, submitterOrders[0].TTL)
 		if err != nil {
 			return nil, err

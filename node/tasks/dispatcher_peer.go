@@ -31,15 +31,19 @@ type claim struct {
 	at time.Time
 }
 
+// allows reports whether next is for a later attempt, or repeats the claim of the same holder.
+func (c claim) allows(next jobs.Claim) bool {
+	isRepeated := next.Holder != "" && next.Holder == c.Holder
+	return next.Attempt > c.Attempt || isRepeated
+}
+
 // Claim grants each claim that is the first for the attempt. See sync.Dispatcher.
 func (d *Dispatcher) Claim(claims []jobs.Claim) []bool {
 	first, now := make([]bool, len(claims)), d.now()
 	d.claimsMu.Lock()
 	defer d.claimsMu.Unlock()
 	for i, c := range claims {
-		was := d.claims[c.ID]
-		isRepeated := c.Holder != "" && c.Holder == was.Holder
-		first[i] = c.Attempt > was.Attempt || isRepeated
+		first[i] = d.claims[c.ID].allows(c)
 		if first[i] {
 			d.claims[c.ID] = claim{c, now}
 		}
@@ -51,7 +55,7 @@ func (d *Dispatcher) Claim(claims []jobs.Claim) []bool {
 func (d *Dispatcher) isClaimed(c jobs.Claim) bool {
 	d.claimsMu.Lock()
 	defer d.claimsMu.Unlock()
-	return c.Attempt <= d.claims[c.ID].Attempt
+	return !d.claims[c.ID].allows(c)
 }
 
 // unclaim withdraws a claim at this node that has led to no lease. The job's earlier attempts stay claimed, since a peer

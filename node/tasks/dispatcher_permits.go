@@ -146,6 +146,13 @@ func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.O
 // commitWithSubmitterLeases calls commit for a batch in which an order with a TTL requests the job's lease for its
 // submitter. First it clears the TTL of the orders whose submitter must not get the lease.
 func (d *Dispatcher) commitWithSubmitterLeases(ctx context.Context, batch []jobs.Order, commit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
+	if !slices.ContainsFunc(batch, func(o jobs.Order) bool { return o.TTL > 0 }) {
+		return commit()
+	}
+	endDecision := d.pair.BeginDecision()
+	defer endDecision()
+
+	pauses := d.pair.Pauses()
 	if d.pair.Behind() != nil {
 		for i := range batch {
 			batch[i].TTL = 0
@@ -159,9 +166,13 @@ func (d *Dispatcher) commitWithSubmitterLeases(ctx context.Context, batch []jobs
 	if err == nil {
 		out, err = commit()
 	}
+
 	d.releaseUnused(ctx, permits, func(id jobs.ID) bool {
 		return slices.ContainsFunc(out, func(o jobs.Outcome) bool { return o.Job.ID == id && o.Ticket != "" })
 	})
+	if err == nil && d.catchUpAfterPause(ctx, pauses) {
+		d.withholdSubmitterLeases(ctx, batch, out)
+	}
 	return out, err
 }
 

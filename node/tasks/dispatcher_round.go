@@ -59,6 +59,10 @@ func (d *Dispatcher) runRound(ctx context.Context, q *waitQueue) {
 		r.held = append(r.held, arrived...)
 		q.endRound(&r.roundResult)
 	}()
+
+	// A shutdown waits for the whole round, since a claim or a permit without a lease would block its job at the peer.
+	endDecision := d.pair.BeginDecision()
+	defer endDecision()
 	if err := d.pair.Behind(); err != nil {
 		r.failWaiters(arrived, err)
 		return
@@ -67,6 +71,7 @@ func (d *Dispatcher) runRound(ctx context.Context, q *waitQueue) {
 		r.hasSkipped = true
 		return
 	}
+
 	if q.role == roleFleet {
 		r.choice.order = d.workers.currentOrder(ctx, r.choice.now)
 		r.choice.order.sort(arrived)
@@ -269,7 +274,11 @@ func (r *round) lease(ctx context.Context) []*jobs.TaskLease {
 	claims := make([]jobs.Claim, len(r.grants))
 	for i, g := range r.grants {
 		claims[i] = claimOf(g.Job)
+		if r.needsAgreement(g.Job) {
+			claims[i].Holder = orderedHolder
+		}
 	}
+
 	granted := r.dispatcher.pair.Claim(ctx, claims)
 	for i, isGranted := range granted {
 		if !isGranted {
@@ -283,6 +292,7 @@ func (r *round) lease(ctx context.Context) []*jobs.TaskLease {
 	if len(r.grants) == 0 {
 		return nil
 	}
+
 	leases, err := r.dispatcher.commitGrants(ctx, r.grants)
 	for i, w := range r.grantWaiters {
 		if w.err = err; err == nil && leases[i] != nil {
@@ -291,26 +301,19 @@ func (r *round) lease(ctx context.Context) []*jobs.TaskLease {
 			continue
 		}
 		r.hasSkipped = true // the job may still be ready
-		if r.dispatcher.decidesClaims() {
+		if r.dispatcher.decidesClaims() || r.needsAgreement(r.grants[i].Job) {
 			r.dispatcher.unclaim(claimOf(r.grants[i].Job))
 		}
 	}
 	return leases
 }
 
-// commitGrants leases the jobs. A node that is stopping leases none, since the leases would not be replicated to the peer.
+// commitGrants leases the jobs. A node that is handing over leases none, since the peer might not learn of the leases.
 // Nor does one that has fallen behind since the round began: if it was frozen, its claims have timed out, which grants them.
 func (d *Dispatcher) commitGrants(ctx context.Context, grants []store.Grant) ([]*jobs.TaskLease, error) {
-	d.grantMu.RLock()
-	defer d.grantMu.RUnlock()
-	if d.isStopping() || !d.pair.MayLease() {
+	if !d.pair.MayLease() || !d.pair.BeginLeases() {
 		return make([]*jobs.TaskLease, len(grants)), nil
 	}
+	defer d.pair.EndLeases()
 	return d.leases.LeaseReady(ctx, grants)
-}
-
-// awaitGrants returns when the rounds that were committing leases have done so.
-func (d *Dispatcher) awaitGrants() {
-	d.grantMu.Lock()
-	defer d.grantMu.Unlock()
 }

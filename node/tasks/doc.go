@@ -50,6 +50,7 @@
 //	dispatcher_permits.go          asks both nodes for room under a limit
 //	dispatcher_peer.go             claims an attempt at both nodes, and exchanges workers and free space
 //	dispatcher_handoff.go          leases a new job to an idle worker in the commit that stores it
+//	dispatcher_pause.go            withholds a lease that the peer has superseded during a pause of this process
 //	dispatcher_groups.go           starts the next job of a group only if the peer agrees
 //	dispatcher_groups_peer.go      the queries and replies of that agreement
 //	dispatcher_unique.go           when a unique job may replace earlier ones

@@ -1,0 +1,300 @@
+//go:build !race
+
+package pairtest
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
+	peersync "workmanager/sync"
+)
+
+// The rules of jobs/rulenames.go that have no constant there.
+const (
+	ruleFinishBeforeStop   = "R1"
+	ruleRejoin             = "R2"
+	ruleEchoAfterDecisions = "R2b"
+	ruleRejoiningKeepsJobs = "R2c"
+	ruleWithholdAfterPause = "R3"
+)
+
+// Guarantee: restarts.
+func TestRestarts(t *testing.T) {
+	t.Parallel()
+	runOnNewPairs(t, restartScenarios)
+}
+
+var restartScenarios = []scenario{
+	{name: "a shutdown waits for its open pull", run: func(p *virtualPair) {
+		p.x.stopDuringPullAt(p.x)
+	}, mutants: []string{ruleFinishBeforeStop}},
+
+	{name: "a shutdown waits for the peer's pull of its results", run: func(p *virtualPair) {
+		p.x.stopDuringPullAt(p.y)
+	}, mutants: []string{ruleFinishBeforeStop}},
+
+	{name: "a shutdown abandons no claim", run: func(p *virtualPair) {
+		arbiter, other := p.arbiter()
+		j := arbiter.submitNew()
+		p.setRoundTrip(40 * time.Millisecond)
+		leased := other.leaseInBackground(j.kind)
+		p.sleep(30 * time.Millisecond)
+		other.shutDown()
+
+		ticket := <-leased
+		p.require(ticket != "", "the job was claimed, but not leased")
+		p.require(arbiter.lease(j, "second") == "", "both nodes leased %s", j)
+		p.must(arbiter.complete(j, ticket))
+		other.start()
+	}, mutants: []string{ruleFinishBeforeStop}},
+
+	{name: "a claim serves again after a job at the returning arbiter has overtaken it", run: func(p *virtualPair) {
+		arbiter, other := p.arbiter()
+		group, first, second := p.orderedPair()
+		other.blockResponses(feedRoute)
+		arbiter.standStill(550 * time.Millisecond)
+		p.sleep(100 * time.Millisecond)
+
+		arbiter.blockResponses(feedRoute)
+		_, err := single(arbiter.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{first}, jobs.AckLocal))
+		p.must(err)
+		p.sleep(time.Millisecond)
+		_, err = single(other.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{second}, jobs.AckLocal))
+		p.must(err)
+
+		// The arbiter is behind, and so agrees to the second job. The first one arrives before the claim is answered.
+		arbiter.blockResponses(claimRoute)
+		leased := other.leaseInBackground(group)
+		arbiter.unblockResponses(feedRoute)
+		p.sleep(10 * time.Millisecond)
+		p.require(other.task(second.ID).Phase == jobs.Held, "the first job has not overtaken the second")
+		p.settle()
+
+		p.must(other.succeed(jobs.TaskLease{Ticket: <-leased}))
+		other.runNext(second)
+	}},
+
+	{name: "a stuck consumer and an unanswered claim delay a shutdown by a second", run: func(p *virtualPair) {
+		arbiter, other := p.arbiter()
+		j := arbiter.submitNew()
+		other.enqueueChain(1, 0, 0)
+		pull, err := other.queue.HandOut(p.ctx, 1, "key")
+		p.must(err)
+		defer pull.Settle(false)
+		arbiter.blockRequests(claimRoute)
+		leased := other.leaseInBackground(j.kind)
+
+		took := other.shutDown()
+		p.require(took < 1500*time.Millisecond, "the shutdown took %v", took)
+		p.require(<-leased == "", "%s leased a job after its hand-over", other)
+		other.start()
+	}},
+
+	{name: "a restarted node leases nothing until its peer has heard from it", run: func(p *virtualPair) {
+		p.returnUnheard(func(n *virtualNode) {
+			n.shutDown()
+			p.sleep(time.Second)
+			n.start()
+		})
+	}, mutants: []string{ruleRejoin}},
+
+	{name: "a paused node leases nothing until its peer has heard from it", run: func(p *virtualPair) {
+		p.returnUnheard(func(n *virtualNode) { n.standStill(time.Second) })
+	}, mutants: []string{ruleRejoin}},
+
+	{name: "a link that works one way keeps a node behind for 2 s", run: func(p *virtualPair) {
+		p.x.shutDown()
+		p.x.blockPeer()
+		p.x.start()
+		p.sleep(2200 * time.Millisecond)
+		p.require(p.x.pair.State() != peersync.StateBehind, "%s is still behind", p.x)
+	}},
+
+	{name: "a returning node waits for the peer's pull of its results", run: func(p *virtualPair) {
+		p.x.enqueueChain(1, 0, 0)
+		p.x.shutDown()
+		p.sleep(time.Second)
+		p.y.beginPull(time.Second)
+		p.x.start()
+		p.sleep(500 * time.Millisecond)
+		p.require(len(p.x.consume(1, "second")) == 0, "the result was delivered twice")
+	}, mutants: []string{ruleRejoin, ruleEchoAfterDecisions}},
+
+	{name: "a job that is submitted at a rejoining node keeps its home", run: func(p *virtualPair) {
+		p.x.shutDown()
+		p.setRoundTrip(200 * time.Millisecond)
+		p.x.start()
+		p.pending.Go(func() {
+			_, _ = p.y.queue.Lease(p.ctx, nthWorker(0), jobs.Capacity{Jobs: 1, Iterations: 1 << 40, Wait: 5 * time.Second})
+		})
+		id := p.x.enqueueChain(2, 0, 0)
+		p.await("x is current", func() bool { return p.x.pair.Behind() == nil })
+		p.require(p.y.chain(id).Home == p.x.String(), "%s has taken over the job", p.y)
+	}, mutants: []string{ruleRejoiningKeepsJobs}},
+
+	{name: "a result with two homes is in a response once", run: func(p *virtualPair) {
+		id := p.x.enqueueChain(2, 0, 0)
+		p.blockFeeds()
+		_, err := p.y.store.JobTable.TakeOverJobs(p.ctx, []jobs.ID{id}, p.x.String())
+		p.must(err)
+		for _, n := range p.nodes() {
+			j := n.chain(id)
+			report := jobs.Report{LeaseRef: jobs.LeaseRef{ID: id}, V1: j.V1, Iterations: 2, Kind: jobs.ReportValue}
+			report.Progress = jobs.Progress{Done: 2, Value: jobstest.ComputeOn(j.V1, 1, 2)}
+			_, err := n.queue.ReportHere(p.ctx, nthWorker(0), []jobs.Report{report})
+			p.must(err)
+			p.require(n.chain(id).Ended() && n.chain(id).Home == n.String(), "%s is not the home of a result", n)
+		}
+
+		got := p.x.consume(10, "")
+		p.require(slices.Equal(got, []jobs.ID{id}), "got the results %v, want %v", got, id)
+	}},
+
+	{name: "a round's lease that the peer has superseded during a pause is withheld", run: func(p *virtualPair) {
+		for _, isCompleted := range []bool{false, true} {
+			arbiter, _ := p.arbiter()
+			j := arbiter.submitNew()
+			p.settle()
+			wake := arbiter.holdCommits()
+			p.supersedeDuringPause(j, arbiter.leaseInBackground(j.kind), wake, isCompleted)
+		}
+	}, mutants: []string{ruleWithholdAfterPause}},
+
+	{name: "a hand-off that the peer has superseded during a pause is withheld", run: func(p *virtualPair) {
+		arbiter, other := p.arbiter()
+		j := p.newJob()
+		j.input = nil
+		order := jobs.Order{ID: j.id, Action: jobs.Action{Kind: j.kind}}
+		leased := arbiter.leaseInBackground(j.kind)
+		wake := arbiter.holdCommits()
+		p.pending.Go(func() { _, _ = arbiter.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{order}, jobs.AckLocal) })
+		p.sleep(time.Millisecond)
+
+		p.pending.Go(func() { // the client repeats its submit at the peer
+			time.Sleep(500 * time.Millisecond)
+			_, _ = other.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{order}, jobs.AckLocal)
+		})
+		p.supersedeDuringPause(j, leased, wake, false)
+	}, mutants: []string{ruleWithholdAfterPause}},
+
+	{name: "a submitter's lease that the peer has superseded during a pause is withheld", run: func(p *virtualPair) {
+		arbiter, _ := p.arbiter()
+		j := arbiter.submitNew()
+		p.settle()
+		wake := arbiter.holdCommits()
+		leased := make(chan string, 1)
+		p.pending.Go(func() {
+			out, _ := arbiter.tasks.Dispatcher.LeaseJob(p.ctx, j.id, "first", leaseTTL) // an error leases nothing
+			leased <- out.Ticket
+		})
+		p.sleep(time.Millisecond)
+		p.supersedeDuringPause(j, leased, wake, false)
+	}, mutants: []string{ruleWithholdAfterPause}},
+
+	{name: "any other lease is answered after a pause", run: func(p *virtualPair) {
+		for _, n := range p.nodes() {
+			for _, meanwhile := range []func(){func() {}, p.partition, func() { n.setClock(n.now().Sub(time.Now()) + time.Minute) }} {
+				j := n.submitNew()
+				p.settle()
+				wake := n.holdCommits()
+				leased := n.leaseInBackground(j.kind)
+				meanwhile()
+				n.standStill(7 * time.Second) // outlasts the claim
+				wake()
+
+				ticket := <-leased
+				p.require(ticket != "", "%s has withheld the only lease of %s", n, j)
+				p.must(n.complete(j, ticket))
+				p.settle()
+			}
+		}
+	}},
+}
+
+// beginPull reserves one result, and marks it as pulled after d.
+func (n *virtualNode) beginPull(d time.Duration) {
+	pull, err := n.queue.HandOut(n.p.ctx, 1, "first")
+	n.p.must(err)
+	n.p.require(len(pull.Results) == 1, "got %d results at %s, want 1", len(pull.Results), n)
+	n.p.pending.Go(func() {
+		time.Sleep(d)
+		pull.Settle(true)
+	})
+}
+
+// stopDuringPullAt shuts n down while a node delivers a result of n, and requires that its peer does not do so again.
+func (n *virtualNode) stopDuringPullAt(delivering *virtualNode) {
+	p := n.p
+	n.enqueueChain(1, 0, 0)
+	delivering.beginPull(900 * time.Millisecond)
+	n.shutDown()
+
+	p.await("the peer takes over", func() bool { return n.peer.pair.MayTakeOver() != "" })
+	p.require(len(n.peer.consume(1, "second")) == 0, "the result was delivered twice")
+	n.start()
+}
+
+// leaseInBackground asks for a job, and returns once the request waits. The channel gets the ticket, or "".
+func (n *virtualNode) leaseInBackground(kind string) <-chan string {
+	leased := make(chan string, 1)
+	dispatcher := n.tasks.Dispatcher
+	n.p.pending.Go(func() {
+		defer close(leased)
+		if l, _ := dispatcher.Lease(n.p.ctx, jobs.LeaseQuery{Kind: kind, Worker: "first", TTL: leaseTTL, Wait: time.Second}); l != nil {
+			leased <- l.Ticket
+		}
+	})
+	n.p.sleep(time.Millisecond)
+	return leased
+}
+
+// holdCommits blocks the node's writer until wake is called, as a pause of the process would.
+func (n *virtualNode) holdCommits() (wake func()) {
+	ctx, wake := context.WithCancel(n.p.ctx)
+	n.fuse.stall.Store(&ctx)
+	return wake
+}
+
+// returnUnheard lets the arbiter come back and read the peer's feed, while the peer does not hear from it and leases a job.
+func (p *virtualPair) returnUnheard(leaveAndReturn func(*virtualNode)) {
+	arbiter, other := p.arbiter()
+	j := arbiter.submitNew()
+	p.settle()
+	arbiter.blockPeer()
+	leaveAndReturn(arbiter)
+	p.sleep(500 * time.Millisecond)
+
+	other.blockResponses(feedRoute)
+	ticket := other.lease(j, "first")
+	p.require(ticket != "", "%s gave no lease without its peer", other)
+	p.require(arbiter.lease(j, "second") == "", "both nodes leased %s", j)
+	p.settle()
+	p.must(other.complete(j, ticket))
+}
+
+// supersedeDuringPause pauses the arbiter while it commits a lease of j, and lets the peer lease j meanwhile. It
+// requires that only the peer's lease is answered, and that it stays valid.
+func (p *virtualPair) supersedeDuringPause(j *programJob, leased <-chan string, wake func(), isCompleted bool) {
+	arbiter, other := p.arbiter()
+	arbiter.freeze(3 * time.Second)
+	p.sleep(2500 * time.Millisecond)
+	l, err := other.tasks.Dispatcher.Lease(p.ctx, jobs.LeaseQuery{Kind: j.kind, Worker: "second", TTL: leaseTTL})
+	p.require(l != nil, "%s gave no lease while its peer was frozen: %v", other, err)
+	if isCompleted {
+		p.must(other.complete(j, l.Ticket))
+	}
+
+	arbiter.awaitAwake()
+	wake()
+	p.require(<-leased == "", "both nodes leased %s", j)
+	p.settle()
+	if !isCompleted {
+		t := arbiter.task(j.id)
+		p.require(t.Phase == jobs.Leased && t.Worker == "second", "got phase %v and worker %q, want the peer's lease", t.Phase, t.Worker)
+		p.must(other.complete(j, l.Ticket))
+	}
+}
