@@ -4372,6 +4372,7 @@ components:
         max_input_bytes: {type: integer, format: int64, minimum: 1, description: 'The limit on one input, file or output of a program job.'}
         writable: {type: boolean, description: 'False if the disk is full or nearly full, or the node cannot commit; submissions then return 507 or 503.'}
         write_problem: {type: string, minLength: 1, description: Why the node is not writable.}
+        slow_disk: {type: boolean, description: 'Most commits of the last minute, and at least five, took over 250 ms.'}
         alarms: {type: integer, format: int64, minimum: 0, description: "Pairs of different values for one job, and `program_conflicts`; should be 0."}
         cache: {$ref: '#/components/schemas/CacheStatus'}
         workers_list: {type: array, items: {$ref: '#/components/schemas/WorkerStatus'}, description: The hash workers of both nodes; empty for a client.}
@@ -5151,6 +5152,7 @@ components:
         refilling: {type: boolean, description: 'This node is reading all rows again, after the loss of its disk.'}
         complete: {type: boolean, description: This node has read all rows of the peer since its start.}
         peer_complete: {type: boolean, description: The peer has read all rows of this node since its start.}
+        slow_disk: {type: boolean, description: The peer reports a slow disk.}
         arriving: {type: integer, format: int64, description: Jobs whose input or output has not been replicated from the peer yet.}
         arriving_seconds: {type: number, description: How long the oldest such job has waited.}
         arriving_error: {type: string, description: Why the last transfer failed.}

@@ -24,6 +24,8 @@ type Commits struct {
 
 // timing measures transactions. It is safe for concurrent use.
 type timing struct {
+	recent commitWindow
+
 	mu    sync.Mutex // guards the rest
 	count int64
 	rows  int64

@@ -23,15 +23,21 @@ type walWriter struct {
 	truncateAfter time.Time // a reader holds the WAL, so no truncation before this time
 }
 
+// countPages returns the pages written since its last call, or 0 if that is unknown, and deducts them from pagesLeft.
+// Counting pages is much cheaper than measuring the WAL, since SQLite compiles a PRAGMA for each call.
+func (w *walWriter) countPages() int {
+	written, err := datadir.PagesWritten(w.db.conn)
+	if err != nil {
+		w.pagesLeft = 0 // makes checkpoint measure the WAL
+		return 0
+	}
+	w.pagesLeft -= written
+	return written
+}
+
 // checkpoint moves a grown WAL into the database, after the writes have returned. SQLite's automatic
 // checkpoint runs inside COMMIT, and does not report a failed write or fsync.
 func (w *walWriter) checkpoint(ctx context.Context) {
-	// Counting pages is much cheaper than measuring the WAL, since SQLite compiles a PRAGMA for each call.
-	written, err := datadir.PagesWritten(w.db.conn)
-	if err != nil {
-		written = w.pagesLeft // forces the size check below
-	}
-	w.pagesLeft -= written
 	if w.pagesLeft > 0 || !w.isWritable() {
 		return
 	}

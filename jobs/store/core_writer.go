@@ -465,10 +465,19 @@ func (w *writer) run(ctx context.Context, batch []*op) error {
 	if f := w.s.opt.OnStamp; f != nil && len(w.rows.changed) > 0 {
 		f(w.rows.changed)
 	}
+	return w.commit(ctx)
+}
+
+// commit ends a transaction, and records how long that took. The statements before it are not timed, since they
+// take CPU time rather than the disk's.
+func (w *writer) commit(ctx context.Context) error {
+	began := time.Now()
 	// Check again: the process may have been suspended meanwhile, and another host may have taken over the directory.
 	if err := w.s.checkOwner(); err != nil {
 		return err
 	}
+
 	_, err := w.db.stmts.commit.ExecContext(ctx)
+	w.s.timing.recent.record(time.Since(began), w.wal.countPages())
 	return err
 }

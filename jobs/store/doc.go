@@ -67,6 +67,7 @@
 //	core_wal.go                checkpoints and truncates the WAL
 //	core_scrub.go              erases the remains of purged jobs
 //	core_timing.go             the histogram of commit times
+//	core_slow_disk.go          whether recent commits show a slow disk
 //
 // [JobTable] has the rows of all jobs, and everything specific to hash jobs:
 //

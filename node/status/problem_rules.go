@@ -36,6 +36,9 @@ var Rules = map[string]Rule{
 	"job_limit":        {Severity: Warning, Topic: "limits", InStatus: true, OnDashboard: true, OfQueue: true},
 	"stranded":         {Severity: Warning, Topic: "fleet", InStatus: true, OnDashboard: true, OfQueue: true},
 
+	// Submits at either node wait for both disks.
+	"slow_disk": {Severity: Warning, Topic: "disk", InStatus: true, OnDashboard: true, OfQueue: true},
+
 	// The jobs run, but at a higher price.
 	"spot_denied": {Severity: Notice, Topic: "fleet", InStatus: true, OnDashboard: true, OfQueue: true},
 

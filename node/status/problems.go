@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/jobs/store"
 	"workmanager/node/internal/display"
 	"workmanager/node/keys"
 	"workmanager/web/api"
@@ -59,6 +60,7 @@ var DefaultThresholds = Thresholds{MaxLag: InFlight}
 func Problems(s *api.Status, limits Thresholds) []*Problem {
 	var l problemList
 	l.checkStorage(s)
+	l.checkDiskSpeed(s)
 	l.checkOpenJobs(s)
 	l.checkValues(s)
 	l.checkPeer(s, limits.MaxLag)
@@ -131,6 +133,22 @@ func (l *problemList) checkStorage(s *api.Status) {
 		if isReplicaWarning(w) { // its cause need not be a lack of space
 			p.Text = w.Problem
 		}
+	}
+}
+
+// checkDiskSpeed reports each node of the pair whose disk is slow.
+func (l *problemList) checkDiskSpeed(s *api.Status) {
+	warn := func(node string) {
+		advice := "run 'iostat -x 5' on node " + node + ": usually another process is writing, or the volume is out of credits"
+		p := l.add("slow_disk", advice, "the disk of node %s is slow: most commits of the last minute took over %v", node, store.SlowCommit)
+		p.Key = node
+	}
+
+	if s.SlowDisk {
+		warn(s.Node)
+	}
+	if s.Peer.SlowDisk {
+		warn(s.Peer.Node)
 	}
 }
 

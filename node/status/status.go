@@ -181,6 +181,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 		RateIterations: q.PerSecond.Iterations, RateCompleted: q.PerSecond.Completed, RateEnqueued: q.PerSecond.Enqueued,
 		Retention: r.cfg.Retention.String(), RetentionSecs: r.cfg.Retention.Seconds(),
 		StoreBytes: disk.StoreBytes, WALBytes: disk.WALBytes, DiskFreeBytes: disk.FreeBytes,
+		SlowDisk:     r.store.JobTable.IsDiskSlow(),
 		LastBackupAt: api.Instant(r.store.JobTable.LastBackup()),
 		Alarms:       q.Alarms + r.store.Replica.Disagreements(),
 		WorkerList:   q.Workers,
@@ -331,6 +332,7 @@ func (r *Reader) peer() api.PeerStatus {
 			open = p.Load.Waiting + p.Load.Leased
 		}
 		st.Leased, st.Workers = min(p.Load.Leased, open), int(p.Load.Workers)
+		st.SlowDisk = p.Load.IsDiskSlow
 	}
 	st.Waiting = open - st.Leased
 	return st

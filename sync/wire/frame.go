@@ -212,6 +212,7 @@ const (
 	helloJobRate
 	helloWorkerHashes // 4 bytes each
 	helloHeads        // three varints for each priority
+	helloSlowDisk
 )
 
 var helloNames = []string{
@@ -224,7 +225,7 @@ var helloNames = []string{
 	helloParked: "parked", helloParkedFor: "parked_for", helloStorage: "storage", helloStale: "stale", helloBehind: "behind",
 	helloMinRetention: "min_retention", helloWantedFloor: "wanted_floor",
 	helloUnsaved: "unsaved", helloLongestLeft: "longest_left", helloJobRate: "job_rate", helloWorkerHashes: "worker_hashes",
-	helloHeads: "heads",
+	helloHeads: "heads", helloSlowDisk: "slow_disk",
 }
 
 // AppendHello appends the frame of h.
@@ -397,7 +398,8 @@ func appendLoad(b []byte, l *Load) []byte {
 		hashes = binary.LittleEndian.AppendUint32(hashes, h)
 	}
 	b = appendBytes(b, helloWorkerHashes, hashes)
-	return appendBytes(b, helloHeads, encodeHeads(l.Heads))
+	b = appendBytes(b, helloHeads, encodeHeads(l.Heads))
+	return appendFlag(b, helloSlowDisk, l.IsDiskSlow)
 }
 
 func encodeHeads(heads *lease.Heads) (b []byte) {
@@ -478,6 +480,8 @@ func (l *Load) decodeField(key uint64, val []byte) (err error) {
 		l.IsStale, err = readFlag(val)
 	case helloBehind:
 		l.IsBehind, err = readFlag(val)
+	case helloSlowDisk:
+		l.IsDiskSlow, err = readFlag(val)
 	case helloFleet:
 		if len(val) > maxFleet {
 			return fmt.Errorf("has %d bytes, at most %d", len(val), maxFleet)

@@ -106,6 +106,7 @@ type Load struct {
 	LongestLeft  uint64   // iterations left in the longest job
 	JobRate      uint64   // iterations per second of one job, or 0 if unknown
 	WorkerHashes []uint32 // identify the remote workers that Workers counts; at most maxWorkerHashes are sent
+	IsDiskSlow   bool     // most of the node's recent commits were slow; always false before 0.16.0
 }
 
 // maxWorkerHashes bounds the size of a heartbeat.

@@ -406,6 +406,9 @@ type Status struct {
 	ReusableBytes int64 `json:"reusable_bytes,omitempty"`
 	// SpaceWarning is nil while the node has enough room.
 	SpaceWarning *SpaceWarning `json:"space_warning,omitempty"`
+	// SlowDisk reports that most of this node's commits in the last minute, and at least five, took over 250 ms.
+	// A large commit may take longer. It is false before 0.16.0.
+	SlowDisk bool `json:"slow_disk,omitempty"`
 
 	WorkerList []WorkerStatus `json:"workers_list"` // the hash workers of both nodes
 	Audit      AuditStatus    `json:"audit"`        // this node's verification of worker reports
@@ -512,6 +515,8 @@ type PeerStatus struct {
 	Waiting int64 `json:"waiting"`
 	Leased  int64 `json:"leased"`
 	Workers int   `json:"workers"`
+
+	SlowDisk bool `json:"slow_disk,omitempty"` // Status.SlowDisk in a recent report by the peer
 
 	UnderReplicated int64   `json:"under_replicated"`   // upper bound on the rows that the peer lacks
 	LagSeconds      float64 `json:"lag_seconds"`        // age of the oldest row that the peer lacks, capped at 20 s
