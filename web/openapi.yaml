@@ -28,7 +28,8 @@ info:
 
     **A stale node.** While a node cannot store its peer's changes, as with a full disk, its jobs may be out
     of date. Every response then has the header `Workmanager-Stale: true`, and a client should prefer the
-    other node. A long poll that finds nothing also closes its connection.
+    other node. The response also closes its connection. Behind a proxy, repeat a request at once, a few times,
+    after such a 503, or after a 507 with `Workmanager-Peer-In-Sync: true`: the next try may reach the peer.
 
     **Idempotency.** A write with an `Idempotency-Key` can be repeated at either node and returns the
     same job. Without a key, a repeated submission creates a second job.
@@ -3609,6 +3610,9 @@ components:
       description: Seconds to wait before a retry.
       schema: {type: integer, format: int64, minimum: 0}
       example: 1
+    PeerInSync:
+      description: Present if the node's peer is in sync, and so may have room.
+      schema: {type: string, enum: ['true']}
     TopLimit:
       description: The limit that replaced `top`; absent if `top` was within it.
       schema: {type: integer, format: int64, minimum: 0}
@@ -3749,6 +3753,7 @@ components:
       description: The disk is full; reads still work. Code `disk_full`.
       headers:
         Retry-After: {$ref: '#/components/headers/RetryAfter'}
+        Workmanager-Peer-In-Sync: {$ref: '#/components/headers/PeerInSync'}
       content: *problem
   schemas:
     ID:

@@ -71,6 +71,8 @@ type Config struct {
 	Alive func() error
 	// Stale returns an error while this node is behind because it cannot store its peer's changes. It may be nil.
 	Stale func() error
+	// IsPeerInSync reports whether the peer is up and current, so that it may accept what this node refuses. It may be nil.
+	IsPeerInSync func() bool
 	// Hosts are the accepted Host headers of a node without keys; nil accepts all, for
 	// tests.
 	Hosts *auth.Hosts
@@ -93,6 +95,7 @@ type Server struct {
 	routes        []route
 	pair          Pair
 	stale         func() error
+	isPeerInSync  func() bool
 	origin        *http.CrossOriginProtection
 	beginShutdown context.CancelCauseFunc // cancels gate.Ending
 	errorCounts   errorCounts
@@ -110,7 +113,7 @@ func New(cfg Config) *Server {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	ending, end := context.WithCancelCause(context.Background())
-	s := &Server{log: cfg.Log, mux: http.NewServeMux(), pair: cfg.Pair, stale: cfg.Stale, origin: http.NewCrossOriginProtection(), beginShutdown: end}
+	s := &Server{log: cfg.Log, mux: http.NewServeMux(), pair: cfg.Pair, stale: cfg.Stale, isPeerInSync: cfg.IsPeerInSync, origin: http.NewCrossOriginProtection(), beginShutdown: end}
 	gateConfig := admission.Config{
 		Keeper: cfg.Keeper, Shared: cfg.Shared, Hosts: cfg.Hosts, Proxies: cfg.Proxies, Limits: cfg.Limits, Log: cfg.Log,
 	}
@@ -200,7 +203,7 @@ func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 func (w *response) WriteHeader(status int) {
 	if w.status == 0 && status >= 200 {
 		w.status = status
-		w.markIfStale(status)
+		w.markIfStale()
 	}
 	if to := w.Header().Get("Location"); status/100 == 3 && strings.HasPrefix(to, "/") {
 		w.Header().Set("Location", relativePath(w.request.URL.EscapedPath(), to))
@@ -222,7 +225,7 @@ func relativePath(from, to string) string {
 func (w *response) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
-		w.markIfStale(w.status)
+		w.markIfStale()
 	}
 	n, err := w.ResponseWriter.Write(p)
 	if w.allowance != nil {

@@ -116,6 +116,9 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if p.Status == http.StatusUnauthorized {
 		h.Set("WWW-Authenticate", auth.Challenge)
 	}
+	if p.Status == http.StatusInsufficientStorage && s.isPeerInSync != nil && s.isPeerInSync() {
+		h[api.HeaderPeerInSync] = headerTrue
+	}
 	switch {
 	case p.Status == http.StatusRequestEntityTooLarge, p.Status == http.StatusRequestTimeout:
 		closeAfterResponse(w)

@@ -144,11 +144,18 @@ type proxiedPair struct {
 
 func startProxiedPair(t *testing.T) *proxiedPair {
 	harness.Need(t, false, "nginx")
-	keys, dir, company := filepath.Join(t.TempDir(), "keys"), t.TempDir(), t.TempDir()
-	p := &proxiedPair{tokens: harness.InitKeys(t, keys).Tokens, root: filepath.Join(company, "ca.crt")}
-	p.nodes = startKeyedPair(t, keys, keys, func(string) []string {
+	keys := filepath.Join(t.TempDir(), "keys")
+	tokens := harness.InitKeys(t, keys).Tokens
+	nodes := startKeyedPair(t, keys, keys, func(string) []string {
 		return []string{"--trusted-proxies", "127.0.0.1", "--max-input-bytes", "20MiB"}
 	})
+	return startReverseProxy(t, keys, tokens, nodes)
+}
+
+// startReverseProxy starts nginx with the manual's configuration.
+func startReverseProxy(t *testing.T, keys string, tokens map[string]string, nodes []*harness.Node) *proxiedPair {
+	dir, company := t.TempDir(), t.TempDir()
+	p := &proxiedPair{nodes: nodes, tokens: tokens, root: filepath.Join(company, "ca.crt")}
 	keystest.Issue(t, companyCA(t, company), onLoopback(keystest.Server("queue.example.com")), nil).
 		Write(t, filepath.Join(keys, "fullchain.pem"), filepath.Join(keys, "privkey.pem"))
 

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -157,6 +158,50 @@ func TestClients_returnToAStaleNodeFromOneThatDoesNotRespond(t *testing.T) {
 		d.with("WORKMANAGER_NODE="+broken.URL+","+stale.URL).run("poll", "1")
 		if got := atBroken.Load(); got != 1 {
 			t.Errorf("%v: got %d requests at the node that does not respond, want 1", d.argv, got)
+		}
+	}
+}
+
+func TestClients_repeatOnlyWhatThePeerMayServe(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const repeated = 13
+	for extension := range interpreters {
+		current := newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension)))
+		released := newDriver(t, "driver"+extension, releasedLibrary(t, lastRelease, extension))
+		for _, c := range []struct {
+			name            string
+			driver          driver
+			status          int
+			mark            string
+			size, addresses int
+			want            int64
+		}{
+			{"a stale node", current, 503, api.HeaderStale, 1, 1, repeated},
+			{"a full node with a peer", current, 507, api.HeaderPeerInSync, 1, 1, repeated},
+			{"a busy node", current, 503, "Unknown", 1, 1, 1},
+			{"a lone full node", current, 507, "Unknown", 1, 1, 1},
+			{"a large request", current, 507, api.HeaderPeerInSync, 1 << 20, 1, 1},
+			{"two addresses", current, 507, api.HeaderPeerInSync, 1, 2, 2},
+			{"a released client", released, 507, api.HeaderPeerInSync, 1, 1, 1},
+		} {
+			var requests atomic.Int64
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				requests.Add(1)
+				_, _ = io.Copy(io.Discard, r.Body)
+				w.Header().Set(c.mark, "true")
+				w.Header().Set("Retry-After", "60") // longer than a call retries
+				w.WriteHeader(c.status)
+				fmt.Fprint(w, `{"code": "refused", "detail": "the reason"}`)
+			}))
+			urls := []string{server.URL + "/a", server.URL + "/b"}[:c.addresses]
+			input := inputFile(t, "input", strings.Repeat("x", c.size))
+
+			c.driver.with("WORKMANAGER_NODE="+strings.Join(urls, ",")).mustFail("the reason", "submit", "x", input, "{}")
+			server.Close()
+			if got := requests.Load(); got != c.want {
+				t.Errorf("%s, %s: got %d requests, want %d", extension, c.name, got, c.want)
+			}
 		}
 	}
 }

@@ -32,7 +32,8 @@ type smallPair struct {
 	clients map[string]*client.Client // by role
 }
 
-func newSmallPair(t *testing.T, mountOptions string, flags ...string) *smallPair {
+// idleSmallPair returns a pair that has its keys and file systems, but has not started.
+func idleSmallPair(t *testing.T, mountOptions string) *smallPair {
 	canMount(t)
 	p := &smallPair{closedPair: idleClosedPair(t), ns: newNamespace(t), clients: map[string]*client.Client{}}
 	p.prefix = p.ns.enter()
@@ -43,6 +44,11 @@ func newSmallPair(t *testing.T, mountOptions string, flags ...string) *smallPair
 			t.Skipf("unsupported: %v", err)
 		}
 	}
+	return p
+}
+
+func newSmallPair(t *testing.T, mountOptions string, flags ...string) *smallPair {
+	p := idleSmallPair(t, mountOptions)
 	p.a, p.b = p.start("a", flags...), p.start("b", flags...)
 	p.awaitHealthy()
 	for role, token := range p.made.Tokens {

@@ -383,47 +383,69 @@ func TestUnwritableBlobs(t *testing.T) {
 }
 
 // A released client ignores the header. Behind a TCP balancer it reaches the peer through a new connection.
-func TestStaleNode_marksResponsesAndClosesEmptyLongPolls(t *testing.T) {
+func TestStaleNode_marksResponsesAndClosesConnections(t *testing.T) {
 	err := runVirtualPair(t, 1, func(p *virtualPair) {
 		open, ended := p.x.submitNew(), p.x.submitNew()
 		p.x.run(ended)
 		p.settle()
 
-		cases := []struct {
-			target   string
-			isClosed bool
-		}{
-			{"/healthz", false},
-			{"/v1/status", false},
-			{"/no-such-route", false},
-			{jobPath(open.id), false},
-			{jobPath(ended.id) + "/output", false},
-			{jobPath(ended.id) + "?wait=2s", false},
-			{"/v1/ended?wait=2s", false},
-			{jobPath(open.id) + "?wait=2s", true},
-			{"/v1/ended?kind=none&wait=2", true},
-			{"/v1/results?kind=none&wait=2s", true},
+		targets := []string{
+			"/healthz", "/v1/status", "/no-such-route",
+			jobPath(open.id), jobPath(ended.id) + "/output",
+			jobPath(ended.id) + "?wait=2s", jobPath(open.id) + "?wait=2s",
+			"/v1/ended?wait=2s", "/v1/results?kind=none&wait=2s",
 		}
 		statuses := map[string]int{}
-		for _, c := range cases {
-			resp, _ := p.x.request("GET", c.target, "")
-			statuses[c.target] = resp.StatusCode
-			p.require(resp.Header.Get(api.HeaderStale) == "" && !resp.Close, "%s at a healthy node: %v", c.target, resp.Header)
+		for _, target := range targets {
+			resp, _ := p.x.request("GET", target, "")
+			statuses[target] = resp.StatusCode
+			p.require(resp.Header.Get(api.HeaderStale) == "" && !resp.Close, "%s at a healthy node: %v", target, resp.Header)
 		}
 
 		p.x.makeStale()
-		for _, c := range cases {
-			resp, _ := p.x.request("GET", c.target, "")
-			p.require(resp.StatusCode == statuses[c.target], "%s: got status %d, want %d", c.target, resp.StatusCode, statuses[c.target])
-			p.require(resp.Header.Get(api.HeaderStale) == "true", "%s: got the header %v", c.target, resp.Header)
-			p.require(resp.Close == c.isClosed, "%s: closes the connection: got %v, want %v", c.target, resp.Close, c.isClosed)
+		for _, target := range targets {
+			resp, _ := p.x.request("GET", target, "")
+			p.require(resp.StatusCode == statuses[target], "%s: got status %d, want %d", target, resp.StatusCode, statuses[target])
+			p.require(resp.Header.Get(api.HeaderStale) == "true", "%s: got the header %v", target, resp.Header)
+			p.require(resp.Close, "%s: the connection stays open", target)
 		}
+
+		resp, _ := p.x.request("POST", "/v1/work/k", "")
+		p.require(resp.StatusCode == http.StatusServiceUnavailable, "a lease: got status %d, want 503", resp.StatusCode)
+		p.require(resp.Header.Get("Retry-After") != "", "a lease: got the header %v, want Retry-After", resp.Header)
 
 		p.y.crash()
 		p.await("x, which is alone, marks nothing", func() bool {
 			resp, _ := p.x.request("GET", "/healthz", "")
 			return resp.Header.Get(api.HeaderStale) == ""
 		})
+		p.y.start()
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+func TestFullNode_marksA507WhileItsPeerMayHaveRoom(t *testing.T) {
+	err := runVirtualPair(t, 1, func(p *virtualPair) {
+		isMarked := func() bool {
+			resp, body := p.x.request("PUT", "/enqueue?kind=k", string(p.newBlob(maxBlobBytes)))
+			p.require(resp.StatusCode == http.StatusInsufficientStorage, "got %d %s, want 507", resp.StatusCode, body)
+			p.require(resp.Header.Get("Retry-After") != "", "got the header %v, want Retry-After", resp.Header)
+			return resp.Header.Get(api.HeaderPeerInSync) == "true"
+		}
+		p.settle()
+
+		free := p.x.fillDisk()
+		p.require(isMarked(), "beside a peer in sync, the 507 is not marked")
+		p.require(p.x.pair.Stale() == nil, "the node is stale, although it stores its peer's rows")
+		free()
+
+		p.x.makeStale()
+		p.require(isMarked(), "the 507 of a stale node is not marked")
+
+		p.y.crash()
+		p.await("x, which is alone, marks nothing", func() bool { return !isMarked() })
 		p.y.start()
 	})
 	if err != nil {

@@ -27,6 +27,8 @@ const (
 	// HeaderStale is "true" in every response of a node that cannot store its peer's changes, so that its jobs may be out
 	// of date. A client should prefer the peer.
 	HeaderStale = "Workmanager-Stale"
+	// HeaderPeerInSync is "true" in a 507 of a node whose peer is in sync, and so may have room for the request.
+	HeaderPeerInSync = "Workmanager-Peer-In-Sync"
 
 	// HeaderLookup, in a request for a LeaseBatch, names a kind. See BatchJob.Found.
 	HeaderLookup = "Workmanager-Lookup"

@@ -98,6 +98,7 @@ func (c *Client) Batch(ctx context.Context, batch iter.Seq[Submission], ack jobs
 
 		nodes, at := c.nodes()
 		b := &batchCall{failover: failover{c: c, nodes: nodes, nodeIndex: at, rounds: c.rounds()}, w: w, ack: ack, yield: yield}
+		b.repeats.start = time.Now()
 		if err := b.run(ctx, func(node *url.URL) (retry, error) { return b.attempt(ctx, node) }); err != nil {
 			yield(Submitted{}, err)
 		}
@@ -111,6 +112,8 @@ type batchCall struct {
 	ack   jobs.Ack
 	yield func(Submitted, error) bool
 	token string // the token used in the latest request
+
+	repeats repeatBudget
 }
 
 func (b *batchCall) attempt(ctx context.Context, node *url.URL) (retry, error) {
@@ -143,6 +146,9 @@ func (b *batchCall) send(ctx context.Context, node *url.URL) (retry, error) {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode/100 != 2 {
+		if b.c.takeRepeat(&b.repeats, node, b.w.size(), resp) {
+			return retrySameNode, responseError(resp)
+		}
 		return b.handleRefusal(ctx, resp)
 	}
 	if err := rejectHTML(resp); err != nil {
@@ -384,6 +390,13 @@ func (w *window) textOf(line windowLine) []byte {
 		return withoutHeaders(line.text)
 	}
 	return line.text
+}
+
+// size returns the bytes of the unanswered lines.
+func (w *window) size() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return int64(w.bytes)
 }
 
 // isDone reports whether every line was answered and no more will come.

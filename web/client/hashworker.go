@@ -314,10 +314,6 @@ func (c *Client) post(ctx context.Context, node *url.URL, path string, body []by
 	}
 	r := request{method: http.MethodPost, path: path}
 	r.setHeader("Content-Type", "application/json")
-	req, err := r.build(ctx, node, credential, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
 
 	h := c.longPollHTTP
 	if path == reportPath {
@@ -330,7 +326,21 @@ func (c *Client) post(ctx context.Context, node *url.URL, path string, body []by
 		h = c.directHTTP
 	}
 
-	resp, err := h.Do(req)
+	send := func() (*http.Response, error) {
+		req, err := r.build(ctx, node, credential, bytes.NewReader(body))
+		if err != nil {
+			return nil, err
+		}
+		return h.Do(req)
+	}
+
+	repeats := repeatBudget{start: time.Now()}
+	resp, err := send()
+	for err == nil && c.takeRepeat(&repeats, node, int64(len(body)), resp) {
+		_ = responseError(resp) // read the body, so that the connection is reused
+		resp.Body.Close()
+		resp, err = send()
+	}
 	if err != nil {
 		return err
 	}

@@ -134,6 +134,8 @@ type call struct {
 	isRefused bool        // the latest attempt got a status other than 2xx
 	preferred *url.URL    // the node for the next call, by the latest response
 	isReread  bool        // a stale response was discarded; see request.readsJobs
+	bodySize  int64       // of the latest attempt; -1 if unknown
+	repeats   repeatBudget
 
 	nodeErrs []error               // the latest error of each node that gave no usable response
 	dataErr  atomic.Pointer[error] // error from reading request.data; never retried
@@ -158,6 +160,7 @@ func (c *Client) newCall(ctx context.Context, r request) (*call, error) {
 		http:     c.shortHTTP,
 		token:    c.token(),
 		nodeErrs: make([]error, len(nodes)),
+		repeats:  repeatBudget{start: time.Now()},
 	}
 	if r.isScan {
 		k.rounds = 1
@@ -218,6 +221,9 @@ func (k *call) attempt(ctx context.Context, node *url.URL) (retry, error) {
 	}
 	if resp.StatusCode/100 != 2 {
 		k.isRefused = true
+		if !k.request.isScan && k.c.takeRepeat(&k.repeats, node, k.bodySize, resp) {
+			return retrySameNode, responseError(resp)
+		}
 		return k.handleRefusal(ctx, resp)
 	}
 	k.header = resp.Header
@@ -271,9 +277,10 @@ func (k *call) newRequest(ctx context.Context, node *url.URL) (*http.Request, er
 	if err != nil || k.request.data == nil {
 		return req, err
 	}
-	if req.Body, req.ContentLength, err = k.openData(); err != nil {
+	if req.Body, k.bodySize, err = k.openData(); err != nil {
 		return nil, err
 	}
+	req.ContentLength = max(k.bodySize, 0)
 	req.GetBody = func() (io.ReadCloser, error) { // for a redirect, or a connection that was closed while idle
 		body, _, err := k.openData()
 		return body, err
@@ -284,14 +291,14 @@ func (k *call) newRequest(ctx context.Context, node *url.URL) (*http.Request, er
 	return req, nil
 }
 
-// openData returns the body and its size, which is 0 if unknown, as in an http.Request.
+// openData returns the body and its size, which is -1 if unknown.
 func (k *call) openData() (io.ReadCloser, int64, error) {
 	body, size, err := k.request.data()
 	if err != nil {
 		k.dataErr.Store(&err)
 		return nil, 0, err
 	}
-	return &dataReader{ReadCloser: body, err: &k.dataErr}, max(size, 0), nil
+	return &dataReader{ReadCloser: body, err: &k.dataErr}, size, nil
 }
 
 // dataReader records errors of reading the data, which net/http does not distinguish from errors of the

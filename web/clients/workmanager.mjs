@@ -1220,7 +1220,9 @@ const RESPONSE_TIMEOUT = 5; // a node that is silent for this long, beyond a lon
 const WARNING_INTERVAL = 60; // between the warnings about one kind of refusal
 const STALE_PROBE_TIMEOUT = 1; // for the response of a stale node's peer
 const STALE_PROBE_PAUSE = 5; // after a probe has found no alternative to a stale node
+const REPEAT_WINDOW = 5; // how long after its start a call may repeat at once, so that slow refusals do not add up
 
+const MAX_REPEATS = 12; // of one call; see web/client/repeat.go
 const LARGE_BODY = 1 << 20;
 
 const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
@@ -1260,7 +1262,13 @@ function objectWith(name) {
 
 /** @typedef {{method: string, headers: Record<string, string>, timeout: number}} HTTPOptions */
 
-/** @typedef {{error: WorkmanagerError, retryAfter?: number}} Failure Why one node did not serve a request. */
+/**
+ * Why one node did not serve a request.
+ * @typedef {object} Failure
+ * @property {WorkmanagerError} error
+ * @property {number} [retryAfter]
+ * @property {boolean} [mayPeerServe] The node has indicated that its refusal does not hold for its peer.
+ */
 
 /**
  * Returns the addresses in a text. It follows SplitURLs in web/workloop/urls.go.
@@ -1433,6 +1441,9 @@ class Transport {
     const deadline = now() + retryFor;
     let timeout = options.timeout ?? RESPONSE_TIMEOUT;
     if (body.length >= LARGE_BODY) timeout *= 3; // the node copies the body to its peer before it responds
+    const mayRepeat = this.#nodes.length === 1 && Buffer.byteLength(body) < LARGE_BODY;
+    let repeatsLeft = mayRepeat ? MAX_REPEATS : 0;
+    const repeatDeadline = now() + REPEAT_WINDOW;
     for (let backoff = 0.1; ; backoff = Math.min(backoff * 2, 5)) {
       /** @type {Failure[]} */
       const failures = [];
@@ -1440,7 +1451,11 @@ class Transport {
       const start = now();
       for (let step = 0; step < this.#nodes.length; step++) {
         const node = this.#nodes[(first + step) % this.#nodes.length];
-        const result = tried?.node === node ? tried.failure : await this.send(node, method, target, options, wait + timeout);
+        let result = tried?.node === node ? tried.failure : await this.send(node, method, target, options, wait + timeout);
+        while ("error" in result && result.mayPeerServe && repeatsLeft > 0 && now() < repeatDeadline) {
+          repeatsLeft--; // behind a proxy, the next try may reach the peer
+          result = await this.send(node, method, target, options, wait + timeout);
+        }
         if ("error" in result) {
           failures.push(result);
           options.onFailure?.(result);
@@ -1644,7 +1659,7 @@ class Node {
     const { statusCode: status = 0, headers } = response;
     this.isStale = headers["workmanager-stale"] === "true";
     if (headers.connection === "close") {
-      // The node may be full. Through a TCP balancer, only a new connection can reach its peer.
+      // The node may be full or stale. Through a TCP balancer, only a new connection can reach its peer.
       for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
     }
     if (headers["workmanager-warning"]) this.#warn(String(headers["workmanager-warning"]));
@@ -1660,11 +1675,12 @@ class Node {
     const isProxyOutage = parse && code === "" && status !== 413;
     if (TEMPORARY_STATUSES.includes(status) || isProxyOutage) {
       const retryAfter = Number(headers["retry-after"]) || 0;
-      return { error: new Unavailable(`${this.url}: ${detail}`, status, code), retryAfter };
+      return { error: new Unavailable(`${this.url}: ${detail}`, status, code), retryAfter, mayPeerServe: status === 503 && this.isStale };
     }
     if (NODE_STATUSES.includes(status) || code === "no_route") {
       const hint = code === "no_route" ? " (the node may need an upgrade)" : "";
-      return { error: new WorkmanagerError(`${this.url}: ${detail}${hint}`, status, code) };
+      const mayPeerServe = status === 507 && headers["workmanager-peer-in-sync"] === "true";
+      return { error: new WorkmanagerError(`${this.url}: ${detail}${hint}`, status, code), mayPeerServe };
     }
     throw new WorkmanagerError(detail, status, code);
   }

@@ -38,7 +38,10 @@ const commands = {
   output: async (id, timeout) => process.stdout.write(await queue.output(id, { timeout: Number(timeout) })),
   get: async (id) => console.log((await queue.get(id)).state),
   async poll(id) {
-    while ((await queue.get(id)).state !== "completed") await sleep(200);
+    for (let job = await queue.get(id); job.state !== "completed"; job = await queue.get(id)) {
+      console.log(job.state);
+      await sleep(200);
+    }
     console.log("completed");
   },
   async follow(kind) {

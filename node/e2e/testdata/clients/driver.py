@@ -50,7 +50,8 @@ def main(command, *args):
     elif command == "get":
         say(queue.get(args[0])["state"])
     elif command == "poll":
-        while queue.get(args[0])["state"] != "completed":
+        while (state := queue.get(args[0])["state"]) != "completed":
+            say(state)
             time.sleep(0.2)
         say("completed")
     elif command == "follow":
