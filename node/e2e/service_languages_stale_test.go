@@ -55,10 +55,12 @@ func TestClients_leaveAStaleNode(t *testing.T) {
 		leaving = append(leaving, startReaders(d, id)...)
 		staying = append(staying, startReaders(d.with(onlyA), id)...)
 	}
-	for extension := range interpreters {
-		released := newDriver(t, "driver"+extension, releasedLibrary(t, releaseWithoutStaleHeader, extension))
-		staying = append(staying, startReaders(released.with(onlyA), id)...)
-		staying = append(staying, startReaders(released.with(p.nodeVariable()), id)...)
+	if tier.IsSoak() { // only the soak uses a release before the last
+		for extension := range interpreters {
+			released := newDriver(t, "driver"+extension, releasedLibrary(t, releaseWithoutStaleHeader, extension))
+			staying = append(staying, startReaders(released.with(onlyA), id)...)
+			staying = append(staying, startReaders(released.with(p.nodeVariable()), id)...)
+		}
 	}
 
 	moveBack := moveDatabase(t, p.a)
