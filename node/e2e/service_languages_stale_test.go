@@ -189,6 +189,10 @@ func TestClients_repeatOnlyWhatThePeerMayServe(t *testing.T) {
 		} {
 			var requests atomic.Int64
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if strings.HasSuffix(r.URL.Path, "/healthz") { // a client probes while a response is slow
+					return
+				}
+
 				requests.Add(1)
 				_, _ = io.Copy(io.Discard, r.Body)
 				w.Header().Set(c.mark, "true")
