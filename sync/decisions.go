@@ -20,9 +20,9 @@ type decisions struct {
 }
 
 // observePeer begins an epoch when the peer begins to rejoin.
-func (d *decisions) observePeer(now time.Time, isRejoining bool) {
+func (d *decisions) observePeer(now time.Time, isBehindAtEnd bool) {
 	switch {
-	case !isRejoining:
+	case !isBehindAtEnd:
 		d.rejoinBegan = time.Time{}
 	case d.rejoinBegan.IsZero():
 		*d = decisions{epoch: d.epoch + 1, earlier: d.earlier + d.recent, rejoinBegan: now}
@@ -35,9 +35,13 @@ func (d *decisions) isPeerRejoining(now time.Time) bool {
 	return !d.rejoinBegan.IsZero() && now.Sub(d.rejoinBegan).Abs() < maxRejoinWait
 }
 
-// mayEcho reports whether this node may echo the peer's ack token, which lets a rejoining peer serve.
-func (d *decisions) mayEcho(now time.Time) bool {
-	return d.earlier == 0 || !d.isPeerRejoining(now)
+// mayEcho reports whether this node may echo the peer's ack token, which lets a rejoining peer serve; mu is held. The
+// peer's writes with blobs wait for the same echo.
+func (co *core) mayEcho(now time.Time) bool {
+	if co.feedReader.isBehind() { // the open decisions may be waiting for the peer to serve
+		return true
+	}
+	return co.decisions.earlier == 0 || !co.decisions.isPeerRejoining(now)
 }
 
 // BeginDecision records the start of a decision, and returns the function that ends it, after its last commit. The

@@ -53,8 +53,8 @@ type follower struct {
 // followNow makes the follower send a request at once.
 func (f *follower) followNow() { signal(f.wake) }
 
-// noticeBoot is called with the boot of each request of the peer. A restarted peer serves clients once it has read
-// this node's feed. Its feed is then read at once too, so that this node stops deciding alone.
+// noticeBoot is called with the boot of each request of the peer. The feed of a restarted peer is read at once, since
+// the peer stays behind until this node has stopped deciding alone.
 func (f *follower) noticeBoot(boot jobs.ID) {
 	cancel := f.cancelReply.Load() // before isNewBoot, so that a reply of the new boot is never cancelled
 	if !f.peer.isNewBoot(boot) {

@@ -50,7 +50,7 @@ func (o *outbound) tryHandOver() bool {
 }
 
 // BeginLeases reports whether leases may be committed, which is so until HandOver is called. If they may, the caller must
-// call EndLeases after the commit. HandOver waits for that.
+// call EndLeases after the commit. HandOver waits for that, since AwaitDecisions may have timed out.
 func (o *outbound) BeginLeases() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -32,7 +32,7 @@ func (co *core) Ask() wire.Request {
 
 	req := wire.Request{Identity: co.pair.me, Effects: co.withoutParked(effects), EffectsTo: to, ParkedFrom: co.parkedFrom(r.Cursor), Cursor: r.Cursor, Complete: co.isComplete(), Now: now,
 		Unlisted: co.gossip != nil && co.state.isGossipDead, Wait: wait, Rows: rows, Bytes: wire.MaxChunkBytes}
-	if co.decisions.mayEcho(now) {
+	if co.mayEcho(now) {
 		req.AckTokenBoot, req.AckToken = co.peer.ackTokenBoot, co.peer.ackToken
 	}
 	return req

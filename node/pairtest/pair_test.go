@@ -353,6 +353,7 @@ func (n *virtualNode) blobPath(blob []byte) string {
 type fuse struct {
 	atomic.Int64
 	stall atomic.Pointer[context.Context] // if not nil, each check waits until it is done
+	hold  atomic.Pointer[context.Context] // if not nil, the n-th check waits until it is done, instead of failing
 	delay atomic.Int64                    // a time.Duration that each check takes
 }
 
@@ -363,10 +364,14 @@ func (f *fuse) Check() error {
 	if ctx := f.stall.Load(); ctx != nil {
 		<-(*ctx).Done()
 	}
-	if f.Add(-1) == 0 {
-		return jobs.Errorf(jobs.CodeStopping, "injected crash")
+	if f.Add(-1) != 0 {
+		return nil
 	}
-	return nil
+	if ctx := f.hold.Swap(nil); ctx != nil {
+		<-(*ctx).Done()
+		return nil
+	}
+	return jobs.Errorf(jobs.CodeStopping, "injected crash")
 }
 
 func (*fuse) Lock() error { return nil }

@@ -72,7 +72,7 @@ func restartUnderLoad(p *virtualPair, commitTime time.Duration) {
 		p.sleep(200*time.Millisecond + millis(500))
 		n := pick(p.rng, p.nodes()...)
 		took := n.shutDown()
-		p.require(took < 2*time.Second, "the shutdown of %s took %v", n, took)
+		p.require(took < time.Second, "the shutdown of %s took %v", n, took)
 
 		p.sleep(pick(p.rng, 0, millis(300), 300*time.Millisecond+millis(700)))
 		n.setCommitTime(0)

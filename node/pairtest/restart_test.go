@@ -40,9 +40,9 @@ var restartScenarios = []scenario{
 	{name: "a shutdown abandons no claim", run: func(p *virtualPair) {
 		arbiter, other := p.arbiter()
 		j := arbiter.submitNew()
-		p.setRoundTrip(40 * time.Millisecond)
+		arbiter.blockResponses(claimRoute)
 		leased := other.leaseInBackground(j.kind)
-		p.sleep(30 * time.Millisecond)
+		time.AfterFunc(300*time.Millisecond, arbiter.unblock)
 		other.shutDown()
 
 		ticket := <-leased
@@ -114,6 +114,20 @@ var restartScenarios = []scenario{
 		p.require(p.x.pair.State() != peersync.StateBehind, "%s is still behind", p.x)
 	}},
 
+	{name: "two nodes that return together do not wait for each other's pulls", run: func(p *virtualPair) {
+		p.x.shutDown()
+		p.y.shutDown()
+		p.setRoundTrip(10 * time.Millisecond)
+		for _, n := range p.nodes() {
+			n.start()
+			queue := n.queue
+			p.pending.Go(func() { _, _, _ = queue.Consume(p.ctx, 1, "") })
+		}
+
+		p.sleep(500 * time.Millisecond)
+		p.require(p.x.pair.Behind() == nil && p.y.pair.Behind() == nil, "a node is still behind")
+	}},
+
 	{name: "a returning node waits for the peer's pull of its results", run: func(p *virtualPair) {
 		p.x.enqueueChain(1, 0, 0)
 		p.x.shutDown()
@@ -159,7 +173,7 @@ var restartScenarios = []scenario{
 			arbiter, _ := p.arbiter()
 			j := arbiter.submitNew()
 			p.settle()
-			wake := arbiter.holdCommits()
+			wake := arbiter.holdCommit()
 			p.supersedeDuringPause(j, arbiter.leaseInBackground(j.kind), wake, isCompleted)
 		}
 	}, mutants: []string{ruleWithholdAfterPause}},
@@ -170,7 +184,7 @@ var restartScenarios = []scenario{
 		j.input = nil
 		order := jobs.Order{ID: j.id, Action: jobs.Action{Kind: j.kind}}
 		leased := arbiter.leaseInBackground(j.kind)
-		wake := arbiter.holdCommits()
+		wake := arbiter.holdCommit()
 		p.pending.Go(func() { _, _ = arbiter.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{order}, jobs.AckLocal) })
 		p.sleep(time.Millisecond)
 
@@ -185,7 +199,7 @@ var restartScenarios = []scenario{
 		arbiter, _ := p.arbiter()
 		j := arbiter.submitNew()
 		p.settle()
-		wake := arbiter.holdCommits()
+		wake := arbiter.holdCommit()
 		leased := make(chan string, 1)
 		p.pending.Go(func() {
 			out, _ := arbiter.tasks.Dispatcher.LeaseJob(p.ctx, j.id, "first", leaseTTL) // an error leases nothing
@@ -200,7 +214,7 @@ var restartScenarios = []scenario{
 			for _, meanwhile := range []func(){func() {}, p.partition, func() { n.setClock(n.now().Sub(time.Now()) + time.Minute) }} {
 				j := n.submitNew()
 				p.settle()
-				wake := n.holdCommits()
+				wake := n.holdCommit()
 				leased := n.leaseInBackground(j.kind)
 				meanwhile()
 				n.standStill(7 * time.Second) // outlasts the claim
@@ -252,10 +266,12 @@ func (n *virtualNode) leaseInBackground(kind string) <-chan string {
 	return leased
 }
 
-// holdCommits blocks the node's writer until wake is called, as a pause of the process would.
-func (n *virtualNode) holdCommits() (wake func()) {
+// holdCommit blocks the node's next transaction just before its commit until wake is called, as a pause of the
+// process would.
+func (n *virtualNode) holdCommit() (wake func()) {
 	ctx, wake := context.WithCancel(n.p.ctx)
-	n.fuse.stall.Store(&ctx)
+	n.fuse.hold.Store(&ctx)
+	n.fuse.Store(beforeNextCommit)
 	return wake
 }
 
@@ -266,7 +282,10 @@ func (p *virtualPair) returnUnheard(leaveAndReturn func(*virtualNode)) {
 	p.settle()
 	arbiter.blockPeer()
 	leaveAndReturn(arbiter)
-	p.sleep(500 * time.Millisecond)
+	p.await("the peer decides alone", func() bool { return !other.pair.Connected() })
+	marker := other.submitNew()
+	p.await("the arbiter has read the feed", func() bool { return isOpen(arbiter.row(marker)) })
+	p.sleep(200 * time.Millisecond)
 
 	other.blockResponses(feedRoute)
 	ticket := other.lease(j, "first")

@@ -31,9 +31,9 @@ const (
 	maxDisputedGroups = 4096 // bounds a disputeTable
 )
 
-// orderedHolder is the holder of the claims that a node sends for ordered jobs, so that it may repeat them. Such a claim
+// orderedHolder is the Holder of the claims that a node sends for ordered jobs. It makes them repeatable. Such a claim
 // leads to no lease if an earlier job of the group arrives meanwhile, as often happens when the peer has just returned.
-const orderedHolder = "group"
+const orderedHolder = "/ordered"
 
 // groupKey identifies a group.
 type groupKey struct{ owner, key string }

@@ -18,8 +18,13 @@ func (d *Dispatcher) commitOrders(ctx context.Context, batch []jobs.Order) ([]jo
 		return d.taskTable.Submit(ctx, batch)
 	}
 	defer r.queue.endRound(&r.roundResult)
+
+	mayLease := d.pair.BeginLeases()
+	if mayLease {
+		defer d.pair.EndLeases()
+	}
 	h := store.HandOff{Grant: r.grants[0], IsValid: func() bool {
-		return r.queue.hasNoReadyJob() && !d.isStopping() && d.decidesClaims() // see commitGrants
+		return mayLease && !d.isStopping() && r.queue.hasNoReadyJob() && d.decidesClaims() // see commitGrants
 	}}
 	out, err := d.taskTable.SubmitTo(ctx, batch, &h)
 	if err != nil || h.Lease == nil {

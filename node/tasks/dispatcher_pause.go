@@ -48,7 +48,8 @@ func (d *Dispatcher) isSuperseded(ctx context.Context, id jobs.ID, granted *jobs
 		return true
 	}
 
-	// The worker may have asked the peer too. In this node's own lease, a jump of the clock moves Since.
+	// The worker may have asked the peer too. Since alone does not show that, because a jump of the clock moves it
+	// in this node's own lease.
 	return t.By == d.taskTable.Reading().Peer && t.Since.UnixMicro() != granted.Since.UnixMicro()
 }
 

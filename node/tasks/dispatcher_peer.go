@@ -45,6 +45,7 @@ func (d *Dispatcher) Claim(claims []jobs.Claim) []bool {
 	for i, c := range claims {
 		first[i] = d.claims[c.ID].allows(c)
 		if first[i] {
+			c.Attempt = max(c.Attempt, d.claims[c.ID].Attempt) // a repeated claim may have been delayed
 			d.claims[c.ID] = claim{c, now}
 		}
 	}

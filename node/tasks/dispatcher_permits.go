@@ -153,7 +153,8 @@ func (d *Dispatcher) commitWithSubmitterLeases(ctx context.Context, batch []jobs
 	defer endDecision()
 
 	pauses := d.pair.Pauses()
-	if d.pair.Behind() != nil {
+	isLeavingPeer := d.isStopping() && d.pair.Paired()
+	if isLeavingPeer || d.pair.Behind() != nil {
 		for i := range batch {
 			batch[i].TTL = 0
 		}
