@@ -211,7 +211,7 @@ var restartScenarios = []scenario{
 
 	{name: "any other lease is answered after a pause", run: func(p *virtualPair) {
 		for _, n := range p.nodes() {
-			for _, meanwhile := range []func(){func() {}, p.partition, func() { n.setClock(n.now().Sub(time.Now()) + time.Minute) }} {
+			for _, meanwhile := range []func(){func() {}, p.partition, func() { n.setClock(time.Minute) }} {
 				j := n.submitNew()
 				p.settle()
 				wake := n.holdCommit()
