@@ -3,6 +3,7 @@ package ec2_test
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,24 +39,42 @@ var refusals = []ec2test.Fault{
 func TestScheduler_seeded(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	for seed := range seeds(t, tier.Rounds(30, 100, 1000)) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			d := newBadDay(t, uint64(seed))
-			d.checkCalmStart()
-			events := []func(){
-				d.shortage, d.shortage, d.lowerQuota, d.spotNotice, d.losePeer, d.partition, d.lowerMax,
-				d.outage, d.outage, d.absence, d.outsideWork, d.refusedLargeJob,
-			}
-			for range 4 {
-				events[d.rng.IntN(len(events))]()
-				d.settle()
-				d.checkBill()
-			}
-
-			d.wanted, d.programs, d.cfg.Min = 0, nil, 0
-			d.restart()
-			d.await(20*time.Minute, "no instance is left", func() bool { return len(d.cloud.Alive()) == 0 })
-		})
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { newBadDay(t, uint64(seed)).run() })
 	}
+}
+
+func TestScheduler_seedGivesTheSameDecisionsTwice(t *testing.T) {
+	jobstest.SkipIfRace(t)
+	first, second := newBadDay(t, 25), newBadDay(t, 25)
+	first.run()
+	second.run()
+
+	for i := range min(len(first.decisions), len(second.decisions)) {
+		if a, b := first.decisions[i], second.decisions[i]; !reflect.DeepEqual(a, b) {
+			t.Fatalf("decision %d differs:\n%+v\n%+v", i, a, b)
+		}
+	}
+	if !slices.Equal(first.spent, second.spent) {
+		t.Error("the nodes count other costs in the second run")
+	}
+}
+
+// run goes through four events, and then takes the work away.
+func (d *badDay) run() {
+	d.checkCalmStart()
+	events := []func(){
+		d.shortage, d.shortage, d.lowerQuota, d.spotNotice, d.losePeer, d.partition, d.lowerMax,
+		d.outage, d.outage, d.absence, d.outsideWork, d.refusedLargeJob,
+	}
+	for range 4 {
+		events[d.rng.IntN(len(events))]()
+		d.settle()
+		d.checkBill()
+	}
+
+	d.wanted, d.programs, d.cfg.Min = 0, nil, 0
+	d.restart()
+	d.await(20*time.Minute, "no instance is left", func() bool { return len(d.cloud.Alive()) == 0 })
 }
 
 // badDay is a world with a pair of schedulers, and the truth about what EC2 can supply.
@@ -74,6 +93,9 @@ type badDay struct {
 	failure    *ec2test.Fault          // the answer to every call during an outage
 	troubledAt map[ec2.Offer]time.Time // when an offer last failed or was interrupted
 	hadQuota   bool
+
+	decisions []ec2.Entry // of both nodes
+	spent     []float64   // Fleet.Spent at each exchange
 }
 
 func newBadDay(t *testing.T, seed uint64) *badDay {
@@ -130,6 +152,7 @@ func (d *badDay) restart() {
 func (d *badDay) restartNode(i int) {
 	name := []string{"a", "b"}[i]
 	deps := member(name, &d.members[i])
+	deps.OnDecision = func(e ec2.Entry) { d.decisions = append(d.decisions, e) }
 	deps.SpotPrices = func(context.Context) (map[ec2.Offer]float64, error) {
 		prices := map[ec2.Offer]float64{}
 		for _, o := range d.offers() {
@@ -228,6 +251,7 @@ func (d *badDay) tick() {
 func (d *badDay) exchange() {
 	for i, s := range d.nodes {
 		jobstest.Check(d.t, d.nodes[1-i].Receive(d.now, s.Share(d.now)))
+		d.spent = append(d.spent, s.Fleet(d.now).Spent)
 	}
 }
 
