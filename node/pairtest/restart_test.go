@@ -108,6 +108,7 @@ var restartScenarios = []scenario{
 
 	{name: "a link that works one way keeps a node behind for 2 s", run: func(p *virtualPair) {
 		p.x.shutDown()
+		p.sleep(time.Second) // otherwise the peer may suspect a twin at first
 		p.x.blockPeer()
 		p.x.start()
 		p.sleep(2200 * time.Millisecond)
@@ -140,6 +141,7 @@ var restartScenarios = []scenario{
 
 	{name: "a job that is submitted at a rejoining node keeps its home", run: func(p *virtualPair) {
 		p.x.shutDown()
+		p.sleep(time.Second)
 		p.setRoundTrip(200 * time.Millisecond)
 		p.x.start()
 		p.pending.Go(func() {
