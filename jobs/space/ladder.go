@@ -39,8 +39,9 @@ func (p Purpose) JobLimit(limit int64) int64 {
 
 // margin returns the part of a limit on bytes that p leaves free.
 func (p Purpose) margin(limit int64) int64 {
-	thirtySeconds := [...]int64{NewJob: 2, FollowUp: 1, Replica: 0}
-	return limit / 32 * thirtySeconds[p]
+	const parts = 32
+	freeParts := [...]int64{NewJob: 2, FollowUp: 1, Replica: 0}
+	return limit / parts * freeParts[p]
 }
 
 // Never is a step that a resource lacks.

@@ -37,14 +37,14 @@ func newMarginStore(t *testing.T, maxBytes int64, empty disk.Space) *marginStore
 	opt := Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Limits: jobs.DefaultLimits()}
 	opt.Limits.ContentBytes = maxBytes
 	opt.StatDisk = func(string) (disk.Space, error) {
-		space := empty
+		volume := empty
 		names, err := filepath.Glob(filepath.Join(s.dir, datadir.Blobs, "*", "*"))
 		for _, name := range names {
 			if info, err := os.Stat(name); err == nil {
-				space.Free -= info.Size()
+				volume.Free -= info.Size()
 			}
 		}
-		return space, err
+		return volume, err
 	}
 
 	var err error

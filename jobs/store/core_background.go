@@ -76,11 +76,11 @@ func (s *core) changeInBackground(ctx context.Context, rows []int64, apply func(
 // While a reader, such as a backup, holds the WAL, a deletion frees nothing and only adds to the WAL. So it may take
 // half of the room above the reserve, and then pauses. The other half is for new jobs.
 func (s *core) yieldToReader(ctx context.Context, n int) int {
-	space, err := s.disk.stat(s.dir)
+	volume, err := s.disk.stat(s.dir)
 	if err != nil {
 		return n
 	}
-	if fitting := int((space.Spare() - s.disk.walBytes()) / walBytesPerRow); fitting >= BackgroundRows {
+	if fitting := int((volume.Spare() - s.disk.walBytes()) / walBytesPerRow); fitting >= BackgroundRows {
 		return min(fitting, n)
 	}
 

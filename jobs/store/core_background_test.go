@@ -74,9 +74,9 @@ func TestYieldToReader_pausesOnlyIfRoomIsShortAndAReaderHoldsTheWAL(t *testing.T
 			ctx, dir := t.Context(), t.TempDir()
 			walBytes := func() int64 { return datadir.FileSize(dir, datadir.Database+"-wal") }
 			stat := func(string) (disk.Space, error) {
-				space := disk.Space{Total: 1 << 30}
-				space.Free = space.Reserve() + walBytes() + c.roomInRows*walBytesPerRow
-				return space, nil
+				volume := disk.Space{Total: 1 << 30}
+				volume.Free = volume.Reserve() + walBytes() + c.roomInRows*walBytesPerRow
+				return volume, nil
 			}
 			s := jobstest.Must(Open(ctx, dir, Options{Node: "a", StatDisk: stat}))
 			defer s.Close()

@@ -50,7 +50,7 @@ func (g *fileGrower) isRoomy() bool {
 	if now.Before(g.roomyUntil) {
 		return true
 	}
-	if space, err := g.disk.stat(g.disk.dir); err == nil && space.Free < roomyBytes {
+	if volume, err := g.disk.stat(g.disk.dir); err == nil && volume.Free < roomyBytes {
 		return false
 	}
 	g.roomyUntil = now.Add(diskReadInterval)
@@ -99,9 +99,9 @@ func (g *fileGrower) growForCommit(committed extent, hasNewJobs bool) error {
 		return err
 	}
 
-	if space, err := g.disk.stat(g.disk.dir); err == nil {
-		keep := max(space.KeepFree(hasNewJobs), size-committed.size) // the new pages pass through the WAL
-		if space.Free+g.disk.walBytes()-(size-have) < keep {
+	if volume, err := g.disk.stat(g.disk.dir); err == nil {
+		keep := max(volume.KeepFree(hasNewJobs), size-committed.size) // the new pages pass through the WAL
+		if volume.Free+g.disk.walBytes()-(size-have) < keep {
 			return errDiskFull
 		}
 	}

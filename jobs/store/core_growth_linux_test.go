@@ -86,9 +86,9 @@ type tmpfsStore struct {
 
 func (d *tmpfsStore) open() (err error) {
 	stat := func(dir string) (diskspace.Space, error) {
-		space, err := diskspace.Stat(dir)
-		space.Free += d.hiddenBytes
-		return space, err
+		volume, err := diskspace.Stat(dir)
+		volume.Free += d.hiddenBytes
+		return volume, err
 	}
 	d.Store, err = store.Open(context.Background(), d.dir, store.Options{Node: "a", StatDisk: stat})
 	return err
@@ -145,11 +145,11 @@ func (d *tmpfsStore) addJobs(n int) error {
 
 // leaveFree fills the rest of the disk with another file.
 func (d *tmpfsStore) leaveFree(n int64) error {
-	space, err := diskspace.Stat(d.dir)
+	volume, err := diskspace.Stat(d.dir)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(d.dir, "filler"), make([]byte, min(space.Free-n, tmpfsBytes)), 0o600)
+	return os.WriteFile(filepath.Join(d.dir, "filler"), make([]byte, min(volume.Free-n, tmpfsBytes)), 0o600)
 }
 
 // holdWAL starts a read transaction, as a backup does.

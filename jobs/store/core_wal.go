@@ -127,8 +127,8 @@ func (w *walWriter) crowdsReserve() bool {
 	if w.grower.isRoomy() {
 		return false
 	}
-	space, err := w.disk.stat(w.disk.dir)
-	return err == nil && w.disk.walBytes() > space.MaxWAL()
+	volume, err := w.disk.stat(w.disk.dir)
+	return err == nil && w.disk.walBytes() > volume.MaxWAL()
 }
 
 // truncate moves the WAL into the database and truncates the WAL, so that neither holds data

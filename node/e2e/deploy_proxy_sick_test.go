@@ -111,8 +111,8 @@ func TestDeploy_clientsOfAProxyGetPastASickNode(t *testing.T) {
 func (p *frontedPair) testSubmitsBesideAFullNode(t *testing.T) {
 	mnt := filepath.Join(p.data, "a")
 	filler := filepath.Join(mnt, "other")
-	space := jobstest.Must(disk.Stat(p.ns.path(mnt)))
-	jobstest.Check(t, p.ns.run("fallocate", "-l", fmt.Sprint(space.Free-space.Reserve()), filler))
+	volume := jobstest.Must(disk.Stat(p.ns.path(mnt)))
+	jobstest.Check(t, p.ns.run("fallocate", "-l", fmt.Sprint(volume.Free-volume.Reserve()), filler))
 	defer func() {
 		jobstest.Check(t, p.ns.run("rm", filler))
 		p.awaitWritableA(t, true)

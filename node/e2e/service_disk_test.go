@@ -258,12 +258,12 @@ func keepFull(t testing.TB, dir string) (release func()) {
 
 // fillAtMost refuses a file system of over maxBytes, and never writes more than that.
 func fillAtMost(name string, maxBytes int64) error {
-	space, err := disk.Stat(filepath.Dir(name))
+	volume, err := disk.Stat(filepath.Dir(name))
 	if err != nil {
 		return err
 	}
-	if space.Total == 0 || space.Total > maxBytes { // a tmpfs without a limit reports 0
-		return fmt.Errorf("fill %s: %w: got %d bytes, want 1 to %d", name, errLargeDisk, space.Total, maxBytes)
+	if volume.Total == 0 || volume.Total > maxBytes { // a tmpfs without a limit reports 0
+		return fmt.Errorf("fill %s: %w: got %d bytes, want 1 to %d", name, errLargeDisk, volume.Total, maxBytes)
 	}
 
 	f, err := os.Create(name)

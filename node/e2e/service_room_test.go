@@ -331,8 +331,8 @@ func TestDisk_purgeOfLargeJobsFreesAFullPair(t *testing.T) {
 	}
 	for _, name := range []string{"a", "b"} {
 		mnt := filepath.Join(p.data, name)
-		space := jobstest.Must(disk.Stat(p.ns.path(mnt)))
-		jobstest.Check(t, p.ns.run("fallocate", "-l", fmt.Sprint(space.Free-space.Reserve()), filepath.Join(mnt, "other")))
+		volume := jobstest.Must(disk.Stat(p.ns.path(mnt)))
+		jobstest.Check(t, p.ns.run("fallocate", "-l", fmt.Sprint(volume.Free-volume.Reserve()), filepath.Join(mnt, "other")))
 	}
 	p.a, p.b = p.start("a"), p.start("b")
 	harness.Poll(t, convergeTimeout, "the nodes are full and in sync", func() string {

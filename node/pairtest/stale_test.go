@@ -24,11 +24,11 @@ func (n *virtualNode) statDisk(string) (disk.Space, error) {
 		return n.disk.stat(), nil
 	}
 
-	space := disk.Space{Free: 1 << 30, Total: cmp.Or(n.diskBytes.Load(), 1<<30)}
+	volume := disk.Space{Free: 1 << 30, Total: cmp.Or(n.diskBytes.Load(), 1<<30)}
 	if n.isShort.Load() {
-		space.Free = space.Reserve()/2 - 1
+		volume.Free = volume.Reserve()/2 - 1
 	}
-	return space, nil
+	return volume, nil
 }
 
 // setShort puts the disk within half of its reserve, or frees it.

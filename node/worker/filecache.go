@@ -155,12 +155,12 @@ func (f *fileCache) acquire(file client.TaskFile) *cachedFile {
 // release undoes acquire. It then evicts the least recently used files while the cache is too large, or takes more than
 // half of the available space (free space plus the cache).
 func (f *fileCache) release(sum jobs.Value, entry *cachedFile) {
-	space, err := disk.Stat(f.dir)
+	volume, err := disk.Stat(f.dir)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	spaceLimit := f.bytes
-	if err == nil && space.Total > 0 {
-		spaceLimit = (space.Free + f.bytes) / 2
+	if err == nil && volume.Total > 0 {
+		spaceLimit = (volume.Free + f.bytes) / 2
 	}
 	entry.users--
 	entry.used = time.Now()

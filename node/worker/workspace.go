@@ -150,8 +150,8 @@ func isDeleted(dir string) bool {
 
 // hasSpace reports whether a directory has at least n free bytes, or its free space is unknown.
 func hasSpace(dir string, n int64) bool {
-	space, err := disk.Stat(dir)
-	return err != nil || space.Total == 0 || space.Free >= n
+	volume, err := disk.Stat(dir)
+	return err != nil || volume.Total == 0 || volume.Free >= n
 }
 
 // classifyMachineFault wraps the error of a program in errWorkerFault if the machine is the cause. If the

@@ -275,11 +275,11 @@ func dailyBackupsOnNodeDisk() error {
 	}
 
 	// A single backup that would fit only by taking the reserve is refused.
-	space, err := diskspace.Stat(mnt)
+	volume, err := diskspace.Stat(mnt)
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(mnt, "filler"), make([]byte, space.Free-7<<20-space.Reserve()), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(mnt, "filler"), make([]byte, volume.Free-7<<20-volume.Reserve()), 0o600); err != nil {
 		return err
 	}
 	if _, err = backup.Create(ctx, dir, filepath.Join(mnt, "one"), time.Now()); err == nil || !strings.Contains(err.Error(), "kept for the node") {

@@ -155,16 +155,16 @@ func CreateInFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 // Backups may fill a separate disk. On the node's disk the limit is half of the space that would be
 // free without backups, which leaves the node room for more blobs than a backup holds.
 func backupBudget(dir, folder string, used int64) (int64, error) {
-	space, err := disk.Stat(folder)
+	volume, err := disk.Stat(folder)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("back up: %w", err)
-	case space.Total == 0: // some FUSE file systems report no size
+	case volume.Total == 0: // some FUSE file systems report no size
 		return math.MaxInt64, nil
 	case !disk.Same(dir, folder):
-		return space.Free + used, nil
+		return volume.Free + used, nil
 	}
-	return max(space.Free+used-space.BackupHeadroom(), 0) / 2, nil
+	return max(volume.Free+used-volume.BackupHeadroom(), 0) / 2, nil
 }
 
 // headroomCheck returns a function that fails if writing n more bytes to folder would take the
@@ -175,12 +175,12 @@ func headroomCheck(dir, folder string) func(n int64) error {
 		if !shared {
 			return nil
 		}
-		space, err := disk.Stat(folder)
-		if err != nil || space.Total == 0 || space.Free-n >= space.BackupHeadroom() {
+		volume, err := disk.Stat(folder)
+		if err != nil || volume.Total == 0 || volume.Free-n >= volume.BackupHeadroom() {
 			return err
 		}
 		return fmt.Errorf("%s is on the node's disk, which has %s free: the backup needs %s, and %s are kept for the node; free some space, or back up to another disk",
-			folder, formatMiB(space.Free), formatMiB(n), formatMiB(space.BackupHeadroom()))
+			folder, formatMiB(volume.Free), formatMiB(n), formatMiB(volume.BackupHeadroom()))
 	}
 }
 

@@ -97,8 +97,8 @@ func (s *Stage) Add(parent string, info fs.FileInfo, content io.Reader) (string,
 	if err != nil {
 		return "", withoutPath(err)
 	}
-	if space, err := disk.Stat(dir); err == nil && info.Size() > space.Free {
-		return "", fmt.Errorf("the file has %s, and the disk has %s free", humanize.IBytes(uint64(info.Size())), humanize.IBytes(uint64(space.Free)))
+	if volume, err := disk.Stat(dir); err == nil && info.Size() > volume.Free {
+		return "", fmt.Errorf("the file has %s, and the disk has %s free", humanize.IBytes(uint64(info.Size())), humanize.IBytes(uint64(volume.Free)))
 	}
 	s.count++
 	path := filepath.Join(dir, strconv.Itoa(s.count))

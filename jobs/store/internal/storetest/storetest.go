@@ -99,7 +99,7 @@ func AllJobs(tb testing.TB, s *store.Store) map[jobs.ID]jobs.Job {
 // disk faults are injected by a SQLite VFS.
 func FastDirRoot() string {
 	const needBytes = 1 << 30 // a container has only 64 MiB there
-	if space, err := disk.Stat("/dev/shm"); err != nil || space.Free < needBytes {
+	if volume, err := disk.Stat("/dev/shm"); err != nil || volume.Free < needBytes {
 		return os.TempDir()
 	}
 	if dir, err := os.MkdirTemp("/dev/shm", "store-probe-"); err == nil && os.Remove(dir) == nil {
