@@ -6,9 +6,13 @@ import (
 )
 
 const (
-	// HistoryDivisor gives the part of the disk beyond which the database's history yields to new jobs. The rest is for
+	// historyDivisor gives the part of the disk beyond which the database's history yields to new jobs. The rest is for
 	// blobs, a backup and its successor, and the days on which the peer is down.
-	HistoryDivisor = 5
+	historyDivisor = 5
+	// newJobsDivisor gives the part of --max-store-bytes that the history leaves to new jobs.
+	newJobsDivisor = 5
+	// lowFreeBytes is the free space below which even a large disk is low.
+	lowFreeBytes = 1 << 30
 	// Copies is how often the disk must hold the data: the store, a backup and its successor.
 	Copies = 3
 	// BackupFraction is the part of the disk that the data may take beside two backups and the blobs that arrive meanwhile.
@@ -28,6 +32,31 @@ func (d Disk) Reserve() int64 { return min(d.Total/50, 256<<20) }
 
 // Spare returns the free bytes beyond the reserve.
 func (d Disk) Spare() int64 { return max(d.Free-d.Reserve(), 0) }
+
+// IsLow reports whether less than a tenth of the disk, and less than 1 GiB, is free. Doctor warns of that. It is run by
+// hand, so it warns before the Ladder, whose warning raises an alert.
+func (d Disk) IsLow() bool { return d.Free < min(d.Total/10, lowFreeBytes) }
+
+// IsShortForBackups reports whether free bytes are low, or too few for the backups of a database that holds used bytes.
+func IsShortForBackups(free, used int64) bool { return free < max((Copies-1)*used, lowFreeBytes) }
+
+// DatabaseRoom returns the size at which a database file that now has fileBytes reaches the reserve.
+func (d Disk) DatabaseRoom(fileBytes int64) int64 { return fileBytes + d.Free - d.Reserve() }
+
+// TotalFor returns the size that the disk needs to keep a history of that many bytes, with its backups.
+func (d Disk) TotalFor(history float64, fileBytes int64) float64 {
+	others := float64(d.Total - d.DatabaseRoom(fileBytes))
+	return max(historyDivisor*history, others+Copies*history)
+}
+
+// StoreLimitFor returns what --max-store-bytes must leave beside the WAL to keep a history of that many bytes.
+func StoreLimitFor(history float64) float64 { return history * newJobsDivisor / (newJobsDivisor - 1) }
+
+// CanRaise reports whether the disk has the space for a room in which files, with the arriving bytes, cause no warning.
+func (d Disk) CanRaise(files Ladder, arriving int64) bool {
+	aboveWarning := files.Used / (warnDivisor - 1)
+	return d.Spare() > files.Left(Output, 0)+arriving+aboveWarning
+}
 
 // BackupHeadroom returns the bytes that a backup leaves free on the node's disk, so that the node still accepts jobs.
 func (d Disk) BackupHeadroom() int64 { return 2 * d.Reserve() }
@@ -73,10 +102,10 @@ func (d Disk) InodeLadder(files int64) Ladder {
 // The history may take four fifths of what the WAL leaves of that.
 func (d Disk) DatabaseLadder(used, maxBytes, walBytes int64) Ladder {
 	l := unlimited(used)
-	l.DeleteEarly = cmp.Or(d.Total/HistoryDivisor, Never)
+	l.DeleteEarly = cmp.Or(d.Total/historyDivisor, Never)
 	if maxBytes > 0 {
 		limit := max(maxBytes-walBytes, 0)
-		l.DeleteEarly = min(l.DeleteEarly, limit/HistoryDivisor*(HistoryDivisor-1))
+		l.DeleteEarly = min(l.DeleteEarly, limit/newJobsDivisor*(newJobsDivisor-1))
 		l.Warn, l.Stop[NewJob], l.Stop[FollowUp] = WarnBefore(limit), limit, limit
 	}
 	return l

@@ -22,6 +22,9 @@
 // The history also yields at a fifth of the disk, but never for a lack of free space or free inodes. Other programs cause
 // that too, and it often passes, whereas a deletion is final. So the warning may come first.
 //
+// A threshold that concerns only one task reads better beside it. So jobs/store/backup has the budget of a backup folder,
+// jobs/store has the thresholds of compaction, background deletion and the file's growth, and node/status has the forecast.
+//
 // An output that is refused for jobs.MaxOutputWait fails its job. Two alternatives were rejected:
 //
 //   - Waiting longer would let one client block shared workers, keep a fleet billing, and deadlock behind large inputs.

@@ -101,3 +101,9 @@ func (f Files) Client(used int64) Ladder {
 	l.Warn = WarnBefore(l.Stop[NewJob])
 	return l
 }
+
+// InputStop returns the limit on a client who adds size bytes of inputs for p. It has used bytes, of which own belong to
+// the same request.
+func (f Files) InputStop(p Purpose, used, own, size int64) int64 {
+	return max(f.Client(used + size).Stop[p], f.Quota(used+size, p.effective(used, own)))
+}

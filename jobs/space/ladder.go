@@ -44,6 +44,15 @@ func (p Purpose) margin(limit int64) int64 {
 	return limit / parts * freeParts[p]
 }
 
+// effective returns the purpose whose limit applies to a request that has own of the used bytes. If it has them all, no
+// margin applies, because a large input could otherwise never be stored.
+func (p Purpose) effective(used, own int64) Purpose {
+	if used == own {
+		return max(p, Output)
+	}
+	return p
+}
+
 // Never is a step that a resource lacks.
 const Never = math.MaxInt64
 
@@ -65,16 +74,15 @@ func (l Ladder) Warns() bool { return l.Used > l.Warn }
 // Refuses reports whether the resource is full for p.
 func (l Ladder) Refuses(p Purpose) bool { return l.Used > l.Stop[p] }
 
-// Left returns how much p may add, of which own is already in Used. If nothing else is, no margin applies, because a large
-// input could otherwise never be stored.
+// Left returns how much p may add, of which own is already in Used.
 func (l Ladder) Left(p Purpose, own int64) int64 {
-	if l.Used == own {
-		p = max(p, Output)
-	}
-	return max(l.Stop[p]-l.Used, 0)
+	return max(l.Stop[p.effective(l.Used, own)]-l.Used, 0)
 }
 
-// WarnBefore returns the usage beyond which the status warns of a stop: a tenth before it.
-func WarnBefore(stop int64) int64 { return max(stop-stop/10-1, 0) }
+// warnDivisor gives the part of a limit that is left when the status warns.
+const warnDivisor = 10
+
+// WarnBefore returns the usage beyond which the status warns of a stop.
+func WarnBefore(stop int64) int64 { return max(stop-stop/warnDivisor-1, 0) }
 
 func fraction(limit int64, f float64) int64 { return int64(float64(limit) * f) }

@@ -347,14 +347,11 @@ func (w *refWriter) checkQuota(owner string, p space.Purpose, more ...jobs.Uploa
 
 	have := w.bytesOf(owner)
 	m, _ := w.blobs.measure() // writing a file will report the error
-	quota, stop := m.Quota(have+size, space.Output), m.Client(have + size).Stop[p]
-	if have == uploaded { // nothing else uses the share: see space.Ladder.Left
-		stop = max(stop, quota)
-	}
+	stop := m.InputStop(p, have, uploaded, size)
 	if have+size <= stop {
 		return nil
 	}
-	return w.blobs.errQuota(owner, have, uploaded+size, quota, stop)
+	return w.blobs.errQuota(owner, have, uploaded+size, m.Quota(have+size, space.Output), stop)
 }
 
 // errQuota returns the refusal of blobs of the given size, for a client whose inputs stop below its quota.

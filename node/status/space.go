@@ -95,7 +95,7 @@ func forecastSpace(in spaceInput) *api.SpaceWarning {
 
 // diskRoom returns the used bytes at which the disk counts as full.
 func (in spaceInput) diskRoom() float64 {
-	return float64(in.Used + in.Reusable + in.Space.Free - in.Space.Reserve())
+	return float64(in.Space.DatabaseRoom(in.Used + in.Reusable))
 }
 
 // peak returns the size that the database reaches if it grows by daily bytes a day and keeps jobs for keep.
@@ -126,12 +126,11 @@ func (in spaceInput) advice(daily float64) string {
 	if in.held != "" {
 		need = in.peak(daily, keep)
 	}
-	total := float64(in.Space.Total)
 	var steps []string
-	if size := max(space.HistoryDivisor*need, total-in.diskRoom()+space.Copies*need); size > total {
+	if size := in.Space.TotalFor(need, in.Used+in.Reusable); size > float64(in.Space.Total) {
 		steps = append(steps, fmt.Sprintf("enlarge the disk to %.0f GiB", math.Ceil(size/(1<<30))))
 	}
-	if size := need * space.HistoryDivisor / (space.HistoryDivisor - 1); in.limit > 0 && size > float64(in.limit) {
+	if size := space.StoreLimitFor(need); in.limit > 0 && size > float64(in.limit) {
 		steps = append(steps, fmt.Sprintf("raise --max-store-bytes to %.0fGiB", math.Ceil((size+walAllowance)/(1<<30))))
 	}
 	text := cmp.Or(strings.Join(steps, " and "), "free disk space")

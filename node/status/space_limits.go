@@ -136,7 +136,7 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 	arriving := r.store.Blobs.Parking().Bytes
 	enlarge := "enlarge the disk of node " + st.Node
 	raiseAbove := func(limit int64) string {
-		if in.Space.Spare() <= p.Files.Left(space.Output, 0)+arriving+used/9 { // the disk is the limit
+		if !in.Space.CanRaise(p.Files, arriving) {
 			return enlarge
 		}
 		return "raise --max-content-bytes above " + formatBytes(float64(limit))

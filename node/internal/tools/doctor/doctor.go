@@ -177,9 +177,6 @@ func (d *doctor) checkExpiry(check, what string, at time.Time, fix string) {
 	}
 }
 
-// lowSpace is the free space below which a large disk is nearly full.
-const lowSpace = 1 << 30
-
 // checkDataDir checks the permissions and the free space of the node's data directory.
 func (d *doctor) checkDataDir(dir string, isSet bool) {
 	fi, err := os.Stat(dir)
@@ -221,7 +218,7 @@ func (d *doctor) checkDataDir(dir string, isSet bool) {
 			"%s; only %d of %d inodes are free", what, measured.FreeInodes, measured.Inodes)
 	case measured.Ladder(0, 0).Refuses(space.NewJob):
 		d.add("disk", Warn, fix, "%s: new jobs fit only in the space of deleted ones", what)
-	case free < min(all/10, lowSpace):
+	case measured.IsLow():
 		d.add("disk", Warn, fix, "%s", what)
 	default:
 		d.add("disk", OK, "", "%s", what)

@@ -20,6 +20,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs"
+	"workmanager/jobs/space"
 	"workmanager/node"
 	"workmanager/node/internal/display"
 	"workmanager/node/keys"
@@ -324,8 +325,8 @@ func (d *doctor) checkStatus(st api.Status) {
 		}
 	}
 
-	// Backups need twice the used bytes. Without that, free pages matter if they exceed the disk's free space.
-	isShort := status.LacksRoom(&st) || st.DiskFreeBytes < max(2*(st.StoreBytes-st.ReusableBytes), lowSpace)
+	// Without room for backups, free pages matter if they exceed the disk's free space.
+	isShort := status.LacksRoom(&st) || space.IsShortForBackups(st.DiskFreeBytes, st.StoreBytes-st.ReusableBytes)
 	if isShort && st.ReusableBytes > st.DiskFreeBytes && !st.Private {
 		fix := shrinkFix
 		if st.Peer.InStep {
