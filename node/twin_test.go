@@ -42,7 +42,7 @@ func TestPair_copyOfANodeIsExcluded(t *testing.T) {
 				t.Helper()
 				d.until("the twin says that it is one", func() bool {
 					st, err := twin.status.Status(t.Context())
-					return err == nil && !st.Writable && !st.Peer.InStep && strings.Contains(st.WriteProblem, "another node named b") && st.Peer.Refused != ""
+					return err == nil && !st.Writable && st.WriteProblemCode == "duplicate_name" && !st.Peer.InStep && strings.Contains(st.WriteProblem, "another node named b") && st.Peer.Refused != ""
 				})
 				for _, call := range []string{"PUT /enqueue?iterations=5", "POST /v1/jobs?iterations=5", "DELETE /v1/jobs/" + old.String(), "POST /pullCompleted?top=5&consume=true"} {
 					method, path, _ := strings.Cut(call, " ")

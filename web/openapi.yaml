@@ -4377,6 +4377,7 @@ components:
         max_input_bytes: {type: integer, format: int64, minimum: 1, description: 'The limit on one input, file or output of a program job.'}
         writable: {type: boolean, description: 'False if the disk is full or nearly full, or the node cannot commit; submissions then return 507 or 503.'}
         write_problem: {type: string, minLength: 1, description: Why the node is not writable.}
+        write_problem_code: {type: string, description: '`disk_full`, `database_full`, `duplicate_name` or `storage_fails`. Later releases may add codes.'}
         slow_disk: {type: boolean, description: 'Most commits of the last minute, and at least five, took over 250 ms.'}
         alarms: {type: integer, format: int64, minimum: 0, description: "Pairs of different values for one job, and `program_conflicts`; should be 0."}
         cache: {$ref: '#/components/schemas/CacheStatus'}
@@ -4960,6 +4961,7 @@ components:
       properties:
         problem: {type: string}
         advice: {type: string, description: How to make room.}
+        code: {type: string, description: 'What lacks room: `disk`, `database`, `blobs`, `replicas` (at one node) or `replicas_both`. Later releases may add codes.'}
     StatusProblem:
       type: object
       description: A condition that needs an operator's attention.
@@ -5329,6 +5331,7 @@ components:
         state: {type: string, enum: [split, idle, starting, stalled, measuring, growing, holding, draining]}
         text: {type: string, minLength: 1, description: 'Without a full stop; append the time of `done_at`.'}
         reason: {type: string, description: 'The explanation, in full sentences.'}
+        paused: {type: boolean, description: Stalled because all jobs are paused.}
         left_seconds: {type: number, minimum: 0, description: 'Until the queue is empty; absent if unknown.'}
         done_at: {type: string, format: date-time}
         rate_completed: {type: number, minimum: 0, description: 'Jobs per second for the pair, over the last minute.'}

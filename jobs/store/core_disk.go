@@ -27,6 +27,8 @@ type Disk struct {
 	Ladder                          space.Ladder // zero if the disk cannot be measured
 	// Full is why new jobs are rejected, nil if they are not.
 	Full error
+	// IsAtLimit means that Full is caused by Limits.StoreBytes, and not by the disk or a reader.
+	IsAtLimit bool
 	// NoOutputs is why even outputs that fit in their rows are rejected, nil if they are not.
 	NoOutputs error
 	// Short means that the peer's rows are rejected too. Without them the two nodes cannot agree to delete anything.
@@ -93,17 +95,21 @@ func (d *diskWatch) read() Disk {
 	if k.Ladder.Refuses(space.Output) {
 		k.NoOutputs = errNoRoomForOutputs
 	}
+
+	// Commands up to 0.15.0 match the words before each colon; see codesOf in node/status.
 	switch {
 	case k.Ladder.Refuses(space.NewJob):
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full: %d MiB are free and %d MiB are kept for results; free some space; reads still work",
 			fs.Free>>20, (fs.Reserve()+walGrowth+1<<20-1)>>20).Retry(fullRetryAfter)
 	case database.Refuses(space.NewJob):
+		k.IsAtLimit = true
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the database has reached its limit: it takes %d bytes, the limit is %d; raise --max-store-bytes, purge jobs, or shorten --retention",
 			k.StoreBytes+k.WALBytes, d.limit).Retry(fullRetryAfter)
 	}
 
 	k.IsWALHeld = k.Full != nil && k.WALBytes > usualWALBytes && d.isWALHeld.Load()
 	if k.IsWALHeld {
+		k.IsAtLimit = false
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full, or the database has reached its limit: a backup or another reader holds %d MiB of the WAL; wait until it ends, or stop it",
 			k.WALBytes>>20).Retry(fullRetryAfter)
 		if k.NoOutputs != nil {

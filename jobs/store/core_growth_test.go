@@ -239,7 +239,7 @@ func TestRun_namesAReaderThatHoldsAFullDiskAndRecoversAfterIt(t *testing.T) {
 			_ = f.submit(1) // the last ones may not fit
 			time.Sleep(diskReadInterval)
 		}
-		if d := f.Disk(); !d.IsWALHeld || !strings.Contains(d.Full.Error(), "backup") {
+		if d := f.Disk(); !d.IsWALHeld || d.IsAtLimit || !strings.HasPrefix(d.Full.Error(), "the disk is full, or the database has reached its limit: a backup") {
 			t.Fatalf("got %+v, want a refusal that names the backup", d)
 		}
 

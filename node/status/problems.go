@@ -102,17 +102,17 @@ func (l *problemList) add(code, advice, format string, args ...any) *Problem {
 }
 
 func (l *problemList) checkStorage(s *api.Status) {
-	w := s.SpaceWarning
+	w, codes := s.SpaceWarning, codesOf(s)
 	if !s.Writable {
 		p := l.add("read_only", storageAdvice, "new jobs are refused: %s", s.WriteProblem)
 		switch {
-		case strings.HasSuffix(s.Peer.Refused, s.WriteProblem): // the cause is a duplicate node name
+		case codes.write == writeDuplicateName:
 			p.Advice = "stop one of the two nodes with this name, then restart this node if you kept it"
-		case repeatsFullDisk(s):
+		case codes.write == writeDiskFull && codes.space == spaceDisk:
 			p.Advice = w.Advice
 			p.Brief += " (" + w.Advice + ")"
 			w = nil
-		case areBothDisksFull(s):
+		case codes.write == writeDiskFull && codes.space == spaceReplicasBoth:
 			p.Text += "; " + w.Problem
 			p.Advice = w.Advice
 			p.Brief = p.Text + " (" + w.Advice + ")"
@@ -130,7 +130,7 @@ func (l *problemList) checkStorage(s *api.Status) {
 	if w != nil {
 		p := l.add("space", w.Advice, "space is running out: %s", w.Problem)
 		p.Brief = w.Problem + " (" + w.Advice + ")"
-		if isReplicaWarning(w) { // its cause need not be a lack of space
+		if codes.blocksReplicas() { // its cause need not be a lack of space
 			p.Text = w.Problem
 		}
 	}
@@ -246,7 +246,7 @@ func syncAdvice(s *api.Status) string {
 		return "both nodes need the same --cluster and keys, but different names and data directories"
 	case s.Peer.Alive && !s.Writable && !LacksRoom(s):
 		return storageAdvice
-	case isReplicaWarning(s.SpaceWarning):
+	case codesOf(s).blocksReplicas():
 		return s.SpaceWarning.Advice
 	case s.Peer.Session == "down":
 		return "is the other node running? Are its API port (TCP) and gossip port (TCP and UDP) reachable from here?"

@@ -156,8 +156,10 @@ const maxForecastKinds = 3
 func forecastKinds(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.Forecast {
 	f = forecastDue(f, kinds, st)
 	var delayed int64
+	hasOpenKind := false
 	for _, k := range kinds {
 		delayed += k.Delayed
+		hasOpenKind = hasOpenKind || hasWork(&k)
 	}
 	if delayed == 0 {
 		return f
@@ -166,7 +168,7 @@ func forecastKinds(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.F
 	switch {
 	case f.State == api.ForecastIdle:
 		f.Text = nothingDue + ", " + sentence
-	case f.State == api.ForecastSplit && strings.HasPrefix(f.Reason, nothingQueued):
+	case isSplitWithoutHashJobs(f, st) && !hasOpenKind:
 		f.Reason = nothingDue + ", " + sentence + strings.TrimPrefix(f.Reason, nothingQueued)
 	default:
 		f.Reason = strings.TrimSpace(f.Reason + " " + sentence + ".")
@@ -192,10 +194,8 @@ func forecastDue(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.For
 	if more := len(open) - len(sentences); more > 0 {
 		sentences = append(sentences, jobs.Plural(more, "more kind")+" with open jobs")
 	}
-	if f.State == api.ForecastSplit && strings.HasPrefix(f.Reason, nothingQueued) {
-		// ForecastSplit means that the other node is unreachable. Its "Nothing queued" considered only hash jobs, so
-		// it is wrong now that program jobs are open.
-		f.Reason = ""
+	if isSplitWithoutHashJobs(f, st) {
+		f.Reason = "" // nothingQueued is wrong, since program jobs are open
 	}
 	if f.State == api.ForecastIdle {
 		f.State = api.ForecastDraining
@@ -217,6 +217,12 @@ func forecastDue(f api.Forecast, kinds []api.KindStatus, st *api.Status) api.For
 		f.Reason = strings.TrimSpace(f.Reason + " " + s + ".")
 	}
 	return f
+}
+
+// isSplitWithoutHashJobs reports whether the headline is about an unreachable peer, and no hash job is open. The reason
+// that forecast gives then begins with nothingQueued.
+func isSplitWithoutHashJobs(f api.Forecast, st *api.Status) bool {
+	return f.State == api.ForecastSplit && st.Queued+st.Leased == 0
 }
 
 // hasWork reports whether a kind has leased or due jobs.

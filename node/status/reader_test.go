@@ -150,7 +150,11 @@ func TestStatus_pauseBecomesForecastOnlyIfAllJobsAreHeld(t *testing.T) {
 	id := f.submit("gzip", jobs.Needs{})
 	jobstest.Must(f.tasks.Registrar.SetPause(t.Context(), jobs.Pause{ID: jobs.ID{99}, Kind: "gzip", By: "ops", Reason: "new disks"}, true))
 	f.expect(id, "Waiting: gzip is paused by ops: new disks.")
-	wantText(t, jobstest.Must(f.Status(t.Context())).Forecast.Text, "Paused by ops: new disks")
+	st := jobstest.Must(f.Status(t.Context()))
+	wantText(t, st.Forecast.Text, "Paused by ops: new disks")
+	if !st.Forecast.Paused || !st.Plain.Paused {
+		t.Errorf("got the forecasts %+v and %+v, want both paused", st.Forecast, st.Plain)
+	}
 
 	hash := jobs.Job{ID: jobs.ID{50}, V1: jobs.Value{1}, Iterations: 1000}
 	jobstest.Must(f.queue.Enqueue(t.Context(), []jobs.Job{hash}, jobs.AckDefault))

@@ -90,7 +90,7 @@ func forecastSpace(in spaceInput) *api.SpaceWarning {
 	case share > room:
 		problem += "; other files leave it less than the fifth of the disk at which jobs are deleted early"
 	}
-	return &api.SpaceWarning{Problem: problem, Advice: in.advice(high)}
+	return &api.SpaceWarning{Code: spaceDatabase, Problem: problem, Advice: in.advice(high)}
 }
 
 // diskRoom returns the used bytes at which the disk counts as full.

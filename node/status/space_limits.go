@@ -13,33 +13,10 @@ import (
 	"workmanager/web/api"
 )
 
-const (
-	diskNearlyFull     = "the disk is nearly full"
-	otherFilesFillDisk = "other files fill the disk"
+const diskNearlyFull = "the disk is nearly full: "
 
-	cannotStoreReplicas = " cannot store replicated jobs, so none is deleted, and waiting does not help"
-)
-
-// LacksRoom reports whether a node refuses jobs because its disk or its database is full. The status has no code for that.
-func LacksRoom(s *api.Status) bool {
-	return strings.Contains(s.WriteProblem, "the disk is full") || strings.Contains(s.WriteProblem, "the database has reached its limit")
-}
-
-// repeatsFullDisk reports whether the warning about space and the refusal of jobs both mean that this node's disk is
-// full. It matches their texts, because a status of 0.11.0 has a code for neither.
-func repeatsFullDisk(s *api.Status) bool {
-	if s.SpaceWarning == nil || !strings.Contains(s.WriteProblem, "the disk is full") {
-		return false
-	}
-	cause, _, _ := strings.Cut(s.SpaceWarning.Problem, ":")
-	return cause == diskNearlyFull || cause == otherFilesFillDisk
-}
-
-// areBothDisksFull is like repeatsFullDisk, for the warning of checkReplicaSpace that names both nodes.
-func areBothDisksFull(s *api.Status) bool {
-	namesBoth := s.SpaceWarning != nil && strings.HasPrefix(s.SpaceWarning.Problem, "node "+s.Node+" and ")
-	return namesBoth && strings.Contains(s.WriteProblem, "the disk is full")
-}
+// walHeldWarning is the warning while a reader keeps the WAL from being emptied.
+var walHeldWarning = api.SpaceWarning{Code: spaceDisk, Problem: diskNearlyFull + "a backup or another reader holds the WAL", Advice: "wait until it ends, or stop it"}
 
 // shortRetention is a --min-retention under which a refused output gets room before its job fails.
 const shortRetention = jobs.MaxOutputWait / 2
@@ -63,7 +40,7 @@ func retentionAdvice(s *api.Status) string {
 func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
 	disk := r.store.JobTable.Disk()
 	if disk.IsWALHeld {
-		return &api.SpaceWarning{Problem: diskNearlyFull + ": a backup or another reader holds the WAL", Advice: "wait until it ends, or stop it"}
+		return new(walHeldWarning)
 	}
 	if w := r.checkReplicaSpace(st); w != nil { // nothing is deleted until that node has room
 		return w
@@ -79,11 +56,11 @@ func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
 	refusedBelow := in.Space.Total - disk.Ladder.Stop[space.NewJob]
 	left := fmt.Sprintf("%s are free, and jobs are refused below %s", formatBytes(float64(disk.FreeBytes)), formatBytes(float64(refusedBelow)))
 	enlarge := "enlarge the disk of node " + st.Node
-	nearlyFull := &api.SpaceWarning{Problem: diskNearlyFull + ": " + left, Advice: enlarge}
+	nearlyFull := &api.SpaceWarning{Code: spaceDisk, Problem: diskNearlyFull + left, Advice: enlarge}
 	rowBytes := st.StoreBytes + st.WALBytes
 	switch otherBytes := in.Space.Total - in.Space.Free - rowBytes - p.Files.Used; {
 	case otherBytes > max(rowBytes, p.Files.Used):
-		return &api.SpaceWarning{Problem: otherFilesFillDisk + ": " + left, Advice: "remove other files, such as backups or logs, or " + enlarge}
+		return &api.SpaceWarning{Code: spaceDisk, Problem: "other files fill the disk: " + left, Advice: "remove other files, such as backups or logs, or " + enlarge}
 	case rowBytes > p.Files.Used:
 		return cmp.Or(database, nearlyFull)
 	}
@@ -102,22 +79,29 @@ func (r *Reader) checkReplicaSpace(st *api.Status) *api.SpaceWarning {
 	if r.pair.Peer().Load.Storage == wire.StorageFails {
 		peer := PeerName(&st.Peer)
 		if nodes == nil && r.hasPeerRoom() {
-			return &api.SpaceWarning{Problem: peer + cannotStoreReplicas, Advice: "'workmanager status' at " + peer + " shows the cause"}
+			w := replicaWarning(peer)
+			w.Advice = "'workmanager status' at " + peer + " shows the cause"
+			return w
 		}
 		nodes = append(nodes, peer)
 	}
 	if nodes == nil {
 		return nil
 	}
-	return &api.SpaceWarning{
-		Problem: strings.Join(nodes, " and ") + cannotStoreReplicas,
-		Advice:  "enlarge the disk of " + strings.Join(nodes, " and of ") + ", or move backups and other files off it; if it is not full, read that node's log",
-	}
+	return replicaWarning(nodes...)
 }
 
-// isReplicaWarning reports whether w, which may be nil, comes from checkReplicaSpace.
-func isReplicaWarning(w *api.SpaceWarning) bool {
-	return w != nil && strings.HasSuffix(w.Problem, cannotStoreReplicas)
+// replicaWarning returns the warning that one node, or both, cannot store replicated jobs.
+func replicaWarning(nodes ...string) *api.SpaceWarning {
+	code := spaceReplicas
+	if len(nodes) > 1 {
+		code = spaceReplicasBoth
+	}
+	return &api.SpaceWarning{
+		Code:    code,
+		Problem: strings.Join(nodes, " and ") + " cannot store replicated jobs, so none is deleted, and waiting does not help",
+		Advice:  "enlarge the disk of " + strings.Join(nodes, " and of ") + ", or move backups and other files off it; if it is not full, read that node's log",
+	}
 }
 
 // hasPeerRoom reports whether the peer had free space at its last report, however old. A stalled peer sends none.
@@ -148,13 +132,13 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 		}
 	}
 
-	var w api.SpaceWarning
+	w := api.SpaceWarning{Code: spaceBlobs}
 	switch {
 	case p.Inodes.Warns():
 		w.Problem = fmt.Sprintf("the disk has %s left, and each input or output above 4 KiB needs one", jobs.Plural(int64(in.Space.FreeInodes), "inode"))
 		w.Advice = enlarge
 		if uint64(p.Inodes.Used) < in.Space.Inodes/2 {
-			return &api.SpaceWarning{Problem: "other files use up the inodes: " + w.Problem, Advice: "remove other files, or " + enlarge}
+			return &api.SpaceWarning{Code: spaceBlobs, Problem: "other files use up the inodes: " + w.Problem, Advice: "remove other files, or " + enlarge}
 		}
 	case used+arriving > p.Files.Warn:
 		w.Problem = fmt.Sprintf("inputs and outputs need %s of %s, and new inputs are refused at %s",

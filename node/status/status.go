@@ -122,20 +122,35 @@ func (r *Reader) Readiness() (api.Status, error) {
 	}
 
 	st := api.Status{Now: r.cfg.Now().UTC(), Peer: r.peer()}
-	r.addReadiness(&st, cmp.Or(r.store.JobTable.Disk().Full, r.store.Blobs.Files().WriteError()))
+	r.addReadiness(&st, nil, r.store.JobTable.Disk())
 	return st, nil
 }
 
 // addReadiness adds the node's state, whether it accepts jobs, and whether it is in sync with st.Peer.
-func (r *Reader) addReadiness(st *api.Status, storeErr error) {
+func (r *Reader) addReadiness(st *api.Status, commitErr error, disk store.Disk) {
 	st.State = r.pair.State().String()
 	st.Peer.NotInStep = strings.Join(Apart(st, InFlight), "; ")
 	st.Peer.InStep = st.Peer.Session != api.SessionNone && st.Peer.NotInStep == ""
-	st.WriteProblem = r.pair.ExclusionReason()
-	if st.WriteProblem == "" && storeErr != nil {
-		st.WriteProblem = storeErr.Error()
+	st.WriteProblemCode, st.WriteProblem = r.writeProblem(commitErr, disk)
+	st.Writable = st.WriteProblemCode == ""
+}
+
+// writeProblem returns why the node refuses jobs, or two empty strings. commitErr is the result of WriteError.
+func (r *Reader) writeProblem(commitErr error, disk store.Disk) (code, text string) {
+	if reason := r.pair.ExclusionReason(); reason != "" {
+		return writeDuplicateName, reason
 	}
-	st.Writable = st.WriteProblem == ""
+
+	switch err := cmp.Or(commitErr, disk.Full, r.store.Blobs.Files().WriteError()); {
+	case err == nil:
+		return "", ""
+	case jobs.CodeOf(err) != jobs.CodeDiskFull:
+		return writeStorageFails, err.Error()
+	case disk.IsAtLimit:
+		return writeDatabaseFull, err.Error()
+	default:
+		return writeDiskFull, err.Error()
+	}
 }
 
 // Status returns the snapshot. The cost does not depend on the number of jobs.
@@ -200,7 +215,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 			APIExpiresAt: e.API,
 		}
 	}
-	r.addReadiness(&st, cmp.Or(r.WriteError(), disk.Full, r.store.Blobs.Files().WriteError()))
+	r.addReadiness(&st, r.WriteError(), disk)
 
 	st.Queued, st.Workers, st.LaneRate = st.Jobs, peer.Workers, laneRate(q.Workers)
 	for _, w := range q.Workers {

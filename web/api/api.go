@@ -395,6 +395,10 @@ type Status struct {
 	Alarms        int64       `json:"alarms"` // number of conflicting values for a job, plus the number of ProgramConflicts
 	Cache         CacheStatus `json:"cache"`
 
+	// WriteProblemCode classifies WriteProblem: disk_full, database_full, duplicate_name or storage_fails.
+	// Later releases may add codes. It is empty before 0.16.0.
+	WriteProblemCode string `json:"write_problem_code,omitempty"`
+
 	// OpenJobs counts the open jobs of all kinds, with schedules and other stored settings. New jobs are refused
 	// while it is at least MaxOpenJobs, the value of --max-open-jobs. Both are 0 before 0.14.0.
 	OpenJobs    int64 `json:"open_jobs,omitempty"`
@@ -464,6 +468,9 @@ type StatusProblem struct {
 type SpaceWarning struct {
 	Problem string `json:"problem"`
 	Advice  string `json:"advice"` // how to make room
+	// Code names what lacks room: disk, database, blobs, replicas (at one node) or replicas_both.
+	// Later releases may add codes. It is empty before 0.16.0.
+	Code string `json:"code,omitempty"`
 }
 
 // KeyScope has the values from which, with an idempotency key, a node derives the ID of the caller's job. See jobs.KeyID.

@@ -20,6 +20,8 @@ type Forecast struct {
 	State  string `json:"state"`
 	Text   string `json:"text"`   // a summary, without a full stop, so that a page can append DoneAt
 	Reason string `json:"reason"` // the explanation, in full sentences
+	// Paused reports that the jobs are stalled because all of them are paused. It is false before 0.16.0.
+	Paused bool `json:"paused,omitempty"`
 
 	LeftSeconds float64    `json:"left_seconds,omitempty"` // time until the queue is empty, if known
 	DoneAt      *time.Time `json:"done_at,omitempty"`      // when the queue will be empty, if known
