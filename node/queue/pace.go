@@ -1,8 +1,6 @@
 package queue
 
-import (
-	"time"
-)
+import "time"
 
 // flowTracker measures throughput and arrivals at this node over periods long enough for a forecast: throughput over
 // the last minute of work, and arrivals over the last five minutes. It has no clock and is not safe for concurrent
