@@ -35,6 +35,7 @@ func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcom
 				out[i], over = jobs.Outcome{Job: batch[i], Err: why}, append(over, i)
 				continue
 			}
+			// The INSERT follows in insertNew, in the same transaction, so that requests share a statement.
 			w.intake.newJobs = append(w.intake.newJobs, insertion{sub: &batch[i], out: &out[i]})
 		}
 		return nil
