@@ -36,7 +36,7 @@ func newGroupModel(t *testing.T, seed uint64) *groupModel {
 		Store: s.Parts,
 		Node:  "a", Commit: m.Commit, Now: m.Commit.Now, Log: slog.New(slog.DiscardHandler),
 		BeforeCancel: func(context.Context, []jobs.ID, bool) (func(), error) { return m.afterCommit, nil },
-	}, queue.Listen(&store.Options{})))
+	}, queue.InstallHooks(&store.Options{})))
 	return m
 }
 

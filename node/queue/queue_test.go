@@ -20,7 +20,7 @@ func openQueue(t testing.TB, dir string, change func(*store.Options, *Config)) *
 		Node: "a", Retention: 30 * 24 * time.Hour, Now: time.Now, Log: slog.New(slog.DiscardHandler),
 		CheckpointInterval: 10 * time.Second, CacheEntries: 100,
 	}
-	l := Listen(&o)
+	hooks := InstallHooks(&o)
 	if change != nil {
 		change(&o, &cfg)
 	}
@@ -30,10 +30,10 @@ func openQueue(t testing.TB, dir string, change func(*store.Options, *Config)) *
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() }) // it may be closed already
-	pair := peersync.New(peersync.Config{Node: cfg.Node, Retention: cfg.Retention, MinRetention: cfg.MinRetention, CompareInterval: time.Hour, Now: cfg.Now, Log: cfg.Log}, s.Replica, l)
+	pair := peersync.New(peersync.Config{Node: cfg.Node, Retention: cfg.Retention, MinRetention: cfg.MinRetention, CompareInterval: time.Hour, Now: cfg.Now, Log: cfg.Log}, s.Replica, hooks)
 	cfg.Store = s.Parts
 	cfg.Commit = &commit.Committer{Store: s, Pair: pair, Now: cfg.Now}
-	q, err := New(cfg, l)
+	q, err := New(cfg, hooks)
 	if err != nil {
 		t.Fatal(err)
 	}

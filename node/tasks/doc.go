@@ -5,7 +5,7 @@
 //
 // New (tasks.go) builds the parts in the order below, and Tasks.Run does their periodic work. A part
 // refers only to those above it. The store and the replication engine are built before the parts, and call
-// them through a Listener (listener.go). Package taskstest builds all of these for a test.
+// them through Hooks (hooks.go). Package taskstest builds all of these for a test.
 //
 // Two parts are private:
 //

@@ -29,7 +29,7 @@ func Open(tb testing.TB, dir string, opt store.Options, cfg tasks.Config) *Node 
 	tb.Helper()
 	opt.Node, opt.DSN = "a", "&_pragma=synchronous(OFF)"
 	onStamp := opt.OnStamp
-	queueListener, taskListener := queue.Listen(&opt), tasks.Listen(&opt)
+	queueHooks, taskHooks := queue.InstallHooks(&opt), tasks.InstallHooks(&opt)
 	if stamp := opt.OnStamp; onStamp != nil {
 		opt.OnStamp = func(changed []jobs.Changed) {
 			onStamp(changed)
@@ -41,12 +41,12 @@ func Open(tb testing.TB, dir string, opt store.Options, cfg tasks.Config) *Node 
 	if err != nil {
 		tb.Fatal(err)
 	}
-	pair := peersync.New(peersync.Config{Node: opt.Node, Now: opt.Now, Dispatcher: taskListener}, s.Replica, queueListener)
+	pair := peersync.New(peersync.Config{Node: opt.Node, Now: opt.Now, Dispatcher: taskHooks}, s.Replica, queueHooks)
 	committer := &commit.Committer{Store: s, Pair: pair, Now: opt.Now}
 	q, err := queue.New(queue.Config{
 		Store: s.Parts,
 		Node:  opt.Node, Commit: committer, Now: opt.Now, Log: slog.New(slog.DiscardHandler),
-	}, queueListener)
+	}, queueHooks)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -56,5 +56,5 @@ func Open(tb testing.TB, dir string, opt store.Options, cfg tasks.Config) *Node 
 	cfg.Max = 1 << 20
 	cfg.Now = opt.Now
 	cfg.FreezeThreshold = time.Second // tests advance their clock by a second per step
-	return &Node{Store: s, Commit: committer, Queue: q, Tasks: tasks.New(cfg, taskListener)}
+	return &Node{Store: s, Commit: committer, Queue: q, Tasks: tasks.New(cfg, taskHooks)}
 }
