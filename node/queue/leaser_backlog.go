@@ -11,9 +11,8 @@ import (
 	"workmanager/jobs"
 )
 
-// This file connects the queue to the fleet's scheduler. The scheduler reads the backlog of hash jobs, and its
+// This file connects the leaser to the fleet's scheduler. The scheduler reads the backlog of hash jobs, and its
 // commands (orders) reach the workers in the queue's responses.
-var _ ec2.Backlog = (*Queue)(nil)
 
 // maxInstanceName bounds the names of workers that may belong to the fleet: the nodes exchange the
 // names in heartbeats.
@@ -92,14 +91,6 @@ func (l *leaser) Order(_ context.Context, o ec2.Orders) error {
 	l.wakeWorkers(l.roster.SetOrders(orders))
 	return nil
 }
-
-// Orders returns the orders to send in the response to a worker. See web.Leaser.
-func (q *Queue) Orders(w jobs.Worker) jobs.Orders { return q.roster.TakeOrders(w) }
-
-// Barred reports whether a remote worker is draining or quarantined.
-func (q *Queue) Barred(name string) bool { return q.roster.IsBarred(name) }
-
-func (q *Queue) IsQuarantined(name string) bool { return q.roster.IsQuarantined(name) }
 
 // handleDraining reports whether a worker is draining. Until the drain order has been sent, it returns at once so that
 // the response delivers the order. After that it waits for the end of the long poll, because a worker that ignores the

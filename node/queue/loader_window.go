@@ -133,3 +133,44 @@ func (l *loader) refillIfLow() {
 		l.requestRefill()
 	}
 }
+
+// lowPriorityPageSize is how many hash jobs of each lower priority are kept in the lease table while more urgent jobs fill it.
+const lowPriorityPageSize = 16
+
+// loadLowerPriorities reads the oldest few jobs of each lower priority into the table while urgent jobs keep it full.
+// Otherwise these priorities would not get their share of the workers. A higher number is more urgent. Only Queue.Run calls
+// loadLowerPriorities.
+func (l *loader) loadLowerPriorities(ctx context.Context) error {
+	l.mu.Lock()
+	top, waiting := l.table.WaitingBy()
+	if !l.window.moreOnDisk || top <= 0 {
+		l.mu.Unlock()
+		return nil
+	}
+	l.mu.Unlock()
+	r := l.beginRead()
+
+	var page []jobs.Job
+	var err error
+	for p := top - 1; p >= 0 && err == nil; p-- {
+		if waiting[p] >= lowPriorityPageSize/2 {
+			continue
+		}
+		var some []jobs.Job
+		some, _, err = l.store.JobTable.Open(ctx, l.node, store.PlaceOf(p), lowPriorityPageSize)
+		// A page may continue into lower priorities.
+		for _, j := range some {
+			waiting[j.Priority]++
+		}
+		page = append(page, some...)
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// No worker needs to be woken, because more urgent jobs are already waiting.
+	l.finishRead(r, page)
+	if err != nil {
+		return fmt.Errorf("read jobs of lower priorities: %w", err)
+	}
+	return nil
+}

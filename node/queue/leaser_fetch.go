@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"workmanager/jobs"
@@ -27,16 +28,9 @@ const (
 	bulkPeriod = 2 * time.Second
 )
 
-// sharedLoad returns the load of a peer that serves fetches and forwarded reports. It returns zero, with nil Heads, if
-// the peer is away, is behind, or runs 0.9.0.
-func sharedLoad(pair *peersync.Engine) peersync.Load {
-	if pair.Paired() {
-		if p := pair.Peer(); p.LoadFresh && p.Load.Heads != nil {
-			return p.Load
-		}
-	}
-	return peersync.Load{}
-}
+// stealMinIterations is the size of the smallest job that the peer may steal while this node has workers. A smaller job
+// costs more to move than to compute here.
+const stealMinIterations = 1000
 
 // peerHeads returns the heads of the peer's queues, or none if it serves no fetches.
 func (l *leaser) peerHeads() lease.Heads {
@@ -111,4 +105,39 @@ func (l *leaser) isDrainingTinyJobs() bool {
 	top, _ := l.table.WaitingBy()
 	isTiny := top >= 0 && l.table.Heads()[top].Left < stealMinIterations
 	return isTiny && l.fetcher.isRecent(l.fetcher.bulkGrantAt, bulkPeriod)
+}
+
+// GiveAway transfers waiting jobs to a peer of 0.9.0 or older, which steals them for its idle workers. See sync.Host.
+func (l *leaser) GiveAway(ctx context.Context, to string, limit int) ([]jobs.ID, error) {
+	l.mu.Lock()
+	minIterations := uint64(0)
+	if len(l.workers) > 0 && !l.leasingBlocked {
+		minIterations = stealMinIterations
+		limit = min(limit, (l.table.Waiting()+1)/2)
+	}
+	held := l.table.TakeForTransfer(l.now(), to, limit, minIterations)
+	l.mu.Unlock()
+	return l.transfer(ctx, to, held)
+}
+
+// transfer commits the new home of the jobs that the table holds for it, and returns those that moved.
+func (l *leaser) transfer(ctx context.Context, to string, held []jobs.LeaseRef) ([]jobs.ID, error) {
+	if len(held) == 0 {
+		return nil, nil
+	}
+	ids := make([]jobs.ID, len(held))
+	for i, ref := range held {
+		ids[i] = ref.ID
+	}
+	moved, err := l.store.JobTable.GiveAway(ctx, ids, to)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// Requeue the jobs that did not move. The moved jobs are no longer in the table.
+	for _, ref := range held {
+		l.releaseLease(ref)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("give jobs to node %s: %w", to, err)
+	}
+	return moved, nil
 }

@@ -5,16 +5,10 @@ import (
 	"errors"
 	"sync"
 	"time"
-
-	"workmanager/jobs/ctxtime"
 )
 
-const (
-	// stepInterval is how often leases are checked for expiry.
-	stepInterval = 100 * time.Millisecond
-	// rebalanceInterval is how often this node looks for work among the peer's jobs.
-	rebalanceInterval = 50 * time.Millisecond
-)
+// stepInterval is how often leases are checked for expiry.
+const stepInterval = 100 * time.Millisecond
 
 // Run expires leases, samples the throughput and refills the window from disk, until ctx is done.
 func (q *Queue) Run(ctx context.Context) error {
@@ -62,49 +56,21 @@ func (q *Queue) SteppedAt() time.Time {
 	return time.Time{}
 }
 
-// Rebalance finds work among the peer's jobs, until ctx is done.
-func (r *rebalancer) Rebalance(ctx context.Context) error {
-	t := &takeover{deps: r.deps, leases: r.leases}
-	tick := time.NewTicker(rebalanceInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		case <-r.requests:
-		}
-		if err := r.rebalance(ctx, t); err != nil && ctx.Err() == nil && r.store.JobTable.Err() == nil {
-			r.log.Warn("cannot move jobs from the peer; will retry", "err", err)
-		}
-	}
-}
-
-// Verify recomputes a sample of the workers' results, and has the peer confirm sweeps, until ctx is done.
-func (a *auditor) Verify(ctx context.Context) error {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() {
-		for ctxtime.Sleep(ctx, confirmInterval) == nil {
-			if err := a.confirmSweep(ctx); err != nil {
-				a.log.Debug("cannot end the sweep; will retry", "err", err)
-			}
-		}
-	})
-	return a.verifier.Run(ctx)
-}
-
 // Stop ends all long polls. A node with a peer then refuses new consuming pulls; other requests are still served.
 func (q *Queue) Stop() {
 	q.closeStopping()
 	q.leaser.fetcher.stop()
 }
 
-func (d *deps) isStopping() bool {
-	select {
-	case <-d.stopping:
-		return true
-	default:
-		return false
+// savePeerRelease commits what the peer's release supports.
+func (q *Queue) savePeerRelease(ctx context.Context) error {
+	if version := q.pair.PeerProtocol(); version > 0 && version != q.store.Replica.PeerProtocol() {
+		if err := q.store.Replica.NotePeerProtocol(ctx, version); err != nil {
+			return err
+		}
 	}
+	if supports, known := q.pair.KeepsRetries(); known && supports == q.store.Replica.PeerIsOlder() {
+		return q.store.Replica.NotePeer(ctx, !supports)
+	}
+	return nil
 }

@@ -99,3 +99,28 @@ func (l *leaser) saveRollbacks(ctx context.Context) error {
 	l.rollbacks = l.rollbacks[len(unsaved):]
 	return nil
 }
+
+// Sweep restarts the matching chains of this node whose checkpoint has an unknown author. See verify.Host.
+func (l *leaser) Sweep(ctx context.Context, match func(jobs.Job) bool) error {
+	if err := l.saveRollbacks(ctx); err != nil {
+		return err
+	}
+	var rollbacks []lease.Rollback
+	err := l.store.JobTable.EachCheckpointed(ctx, func(j jobs.Job) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if match(j) && !l.table.KnowsAuthors(j) {
+			to := jobs.Progress{Done: 1, Value: j.V1}
+			rollbacks = append(rollbacks, lease.Rollback{ID: j.ID, V1: j.V1, Iterations: j.Iterations, From: j.Checkpoint.Done, To: to, Seen: j.Restarts})
+		}
+	})
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	for _, b := range rollbacks {
+		l.rollbacks = append(l.rollbacks, rollback{Rollback: b})
+	}
+	l.mu.Unlock()
+	return l.saveRollbacks(ctx)
+}

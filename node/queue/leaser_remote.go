@@ -24,15 +24,6 @@ func ttlOf(w jobs.Worker) time.Duration {
 	return leaseTTL
 }
 
-func (l *leaser) checkWorkerLimit(w jobs.Worker) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if _, known := l.workers[w.Key()]; !known && len(l.workers) >= maxWorkers {
-		return jobs.Errorf(jobs.CodeBusy, "%d workers are connected, which is the limit", maxWorkers).Retry(time.Second)
-	}
-	return nil
-}
-
 // deliverLeases returns the leases to send to the worker. If the worker has disconnected, it releases them instead and
 // returns nil, so that the jobs do not have to wait for the leases to expire.
 func (l *leaser) deliverLeases(ctx context.Context, w jobs.Worker, leases []jobs.Lease) []jobs.Lease {
@@ -192,15 +183,4 @@ func (l *leaser) peerVerdict(ctx context.Context, w jobs.Worker, j jobs.Job) (jo
 		return jobs.Lost, nil
 	}
 	return jobs.Kept, nil
-}
-
-// Nodes returns the known API addresses of both nodes, and whether the two are
-// disconnected. See web.Leaser.
-func (q *Queue) Nodes() (urls []string, apart bool) {
-	for _, addr := range []string{q.advertise, q.pair.Peer().API} {
-		if addr != "" && addr[0] != ':' {
-			urls = append(urls, q.scheme+addr)
-		}
-	}
-	return urls, q.pair.Paired() && !q.pair.Connected()
 }

@@ -2,72 +2,12 @@ package queue
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/ctxtime"
 	peersync "workmanager/sync"
 )
-
-// steal asks a peer of 0.9.0 or older, which serves no fetches, for half of its waiting jobs.
-func (r *rebalancer) steal(ctx context.Context) error {
-	p := r.pair.Peer()
-	if p.Session == peersync.SessionDown || !p.LoadFresh || !isWorthStealing(&p.Load) || r.now().Before(r.stealAt) {
-		return nil
-	}
-	r.stealAt = r.now().Add(stepInterval)
-
-	n, err := r.pair.Steal(ctx, int(max(p.Load.Waiting/2, 1)))
-	if errors.Is(err, peersync.ErrNoPeer) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("steal jobs: %w", err)
-	}
-	// The peer had nothing worth stealing, so back off.
-	if n == 0 {
-		r.stealAt = r.now().Add(10 * stepInterval)
-	}
-	return nil
-}
-
-// minBacklogToSteal applies when only a few jobs wait at the peer. An idle node then steals only if the peer's
-// remaining work would take longer than this. With less work the peer soon starts the jobs itself.
-const minBacklogToSteal = 10 * time.Second
-
-// isWorthStealing reports whether an idle node should steal. It should if the peer has more waiting jobs than its
-// workers will start soon, or has a long backlog and no free worker. leaser.Load gives the units of l.
-func isWorthStealing(l *peersync.Load) bool {
-	if l.Waiting > 2*l.Workers {
-		return true
-	}
-	hasLongBacklog := l.Remaining.Float() > float64(l.Rate)*minBacklogToSteal.Seconds()
-	return hasLongBacklog && l.Waiting > 0 && l.FreeLanes == 0
-}
-
-// GiveAway transfers waiting jobs to a peer of 0.9.0 or older, which steals them for its idle workers. See sync.Host.
-func (l *leaser) GiveAway(ctx context.Context, to string, limit int) ([]jobs.ID, error) {
-	l.mu.Lock()
-	minIterations := uint64(0)
-	if len(l.workers) > 0 && !l.leasingBlocked {
-		minIterations = stealMinIterations
-		limit = min(limit, (l.table.Waiting()+1)/2)
-	}
-	held := l.table.TakeForTransfer(l.now(), to, limit, minIterations)
-	l.mu.Unlock()
-	return l.transfer(ctx, to, held)
-}
-
-// peerSupportsRetries reports whether the peer's release supports retries, which 0.1.0 lacks. For an offline peer it
-// reports what was last known, because the peer may return without an upgrade.
-func (c *canceller) peerSupportsRetries() bool {
-	if supports, known := c.pair.KeepsRetries(); known {
-		return supports
-	}
-	return !c.store.Replica.PeerIsOlder()
-}
 
 // consumePage bounds the results per request to a peer of 0.1.0.
 const consumePage = 1000

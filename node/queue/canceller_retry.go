@@ -51,17 +51,13 @@ func (c *canceller) fetchInputs(ctx context.Context, id jobs.ID) error {
 	return err
 }
 
-// savePeerRelease commits what the peer's release supports.
-func (q *Queue) savePeerRelease(ctx context.Context) error {
-	if version := q.pair.PeerProtocol(); version > 0 && version != q.store.Replica.PeerProtocol() {
-		if err := q.store.Replica.NotePeerProtocol(ctx, version); err != nil {
-			return err
-		}
+// peerSupportsRetries reports whether the peer's release supports retries, which 0.1.0 lacks. For an offline peer it
+// reports what was last known, because the peer may return without an upgrade.
+func (c *canceller) peerSupportsRetries() bool {
+	if supports, known := c.pair.KeepsRetries(); known {
+		return supports
 	}
-	if supports, known := q.pair.KeepsRetries(); known && supports == q.store.Replica.PeerIsOlder() {
-		return q.store.Replica.NotePeer(ctx, !supports)
-	}
-	return nil
+	return !c.store.Replica.PeerIsOlder()
 }
 
 // RetryError returns why a job was not reopened. It returns nil if the job was reopened earlier, because the client is

@@ -1,10 +1,12 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/hashchain"
 	"workmanager/jobs/lease"
 	peersync "workmanager/sync"
 )
@@ -149,4 +151,25 @@ func (l *leaser) grantOrWant(w jobs.Worker, c jobs.Capacity, theirs *lease.Heads
 		l.wake = make(chan struct{})
 	}
 	return grant{outcome: noJobs, more: l.wake}
+}
+
+// updateCapacityEstimate gives the lease table the number of lanes of all workers, and the amount of work that is only on
+// disk or at the peer. open is the remaining iterations of this node's open jobs. l.mu must be held.
+func (l *leaser) updateCapacityEstimate(open jobs.Work, peer *peersync.Load) {
+	lanes := l.peerSummary.peerLanes(int(peer.Workers))
+	for _, s := range l.workers {
+		lanes += countLanes(s.worker.Cores, s.worker.Lanes)
+	}
+
+	var more jobs.Work
+	if in := l.table.Remaining(); l.loader.window.moreOnDisk && (open.Hi > in.Hi || open.Hi == in.Hi && open.Lo > in.Lo) {
+		more = open.Sub(in.Lo)
+		more.Hi -= in.Hi
+	}
+	l.table.SetOutlook(lanes, more.Plus(peer.Remaining))
+}
+
+// countLanes returns the lanes of a worker. One that reports none is assumed to be like this machine.
+func countLanes(cores, lanesPerCore int) int {
+	return max(cores, 1) * cmp.Or(lanesPerCore, hashchain.Lanes())
 }

@@ -166,20 +166,6 @@ func (r *reserve) isDue(now time.Time) bool {
 	return hasRoom && now.Sub(r.refilledAt).Abs() >= refillInterval
 }
 
-// dropLeased removes the jobs that no longer wait in the lease table from the reserves, and returns how many remain.
-func (l *leaser) dropLeased(reserves []reserve) (reserved int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	hasLeft := func(id jobs.ID) bool { return !l.table.Waits(id) }
-	for i := range reserves {
-		r := &reserves[i]
-		r.short = slices.DeleteFunc(r.short, hasLeft)
-		r.long = slices.DeleteFunc(r.long, hasLeft)
-		reserved += r.size()
-	}
-	return reserved
-}
-
 // oldestWaiting returns up to takeOverBatch of the peer's open jobs of a priority that are not running.
 func (t *takeover) oldestWaiting(ctx context.Context, peer string, priority int, running func() (map[jobs.ID]bool, error)) ([]jobs.Job, error) {
 	isRunning, err := running()
@@ -217,21 +203,6 @@ func (t *takeover) choose(r *reserve, page []jobs.Job, maxLong int, isOutranked 
 		}
 	}
 	return ids
-}
-
-// takeOver makes this node the home of the jobs. They enter even a full window, since they may precede the jobs in it.
-func (l *leaser) takeOver(ctx context.Context, ids []jobs.ID, peer string) error {
-	if len(ids) == 0 {
-		return nil
-	}
-	read := l.loader.beginRead()
-	taken, err := l.store.JobTable.TakeOverJobs(ctx, ids, peer)
-	l.meter.takenOver.Add(int64(len(taken)))
-
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.wakeWorkers(l.loader.finishRead(read, taken))
-	return err
 }
 
 // runningAtPeer returns the hash jobs that the peer has leased.

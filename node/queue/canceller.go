@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -12,21 +13,6 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/store"
 	"workmanager/node/commit"
-)
-
-// A job may be cancelled at this node while the peer completes it. The completion wins (jobs.Merge), but a node that
-// has the cancel no longer completes the job. So a cancel is final only after it is replicated and the peer has been
-// checked for a completion. This file does both before the response is sent.
-
-const (
-	// completedTopic is the query that asks the peer which of the given jobs are completed. The argument and the
-	// response are JSON arrays of at most maxCompletedIDs IDs.
-	completedTopic  = "completed"
-	maxCompletedIDs = 10_000
-	// cancelTimeout bounds the wait for a slow peer to receive a cancel, and to send a completion.
-	cancelTimeout = 2 * time.Second
-
-	reasonCancelUnconfirmed = "peer_timeout: the peer did not report whether it has completed the job"
 )
 
 // canceller cancels and retries jobs of both types.
@@ -76,6 +62,32 @@ func (c *canceller) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack j
 func (c *canceller) CheckCancel(ctx context.Context, ids []jobs.ID, purge bool) error {
 	return c.commit.RefuseIfBehind(ctx, ids, func(j jobs.Job) bool { return !purge && j.Rank == jobs.Failed })
 }
+
+// CompareForCancel orders the jobs of one cancel or purge so that it releases none of them from its group: the held
+// jobs come first, and otherwise the newer job. Age alone is not enough, because a newer job can hold older ones: a
+// parallel job, or one that started while they were delayed or had failed.
+//
+// The order also matters within a commit, since the peer may apply only its first rows.
+func CompareForCancel(a, b jobs.View) int {
+	return cmp.Or(jobs.CompareBool(isHeld(&b), isHeld(&a)), b.CreatedAt.Compare(a.CreatedAt))
+}
+
+func isHeld(v *jobs.View) bool { return v.Task != nil && v.Task.Phase == jobs.Held }
+
+// A job may be cancelled at this node while the peer completes it. The completion wins (jobs.Merge), but a node that
+// has the cancel no longer completes the job. So a cancel is final only after it is replicated and the peer has been
+// checked for a completion. confirmCancels does both before the response is sent.
+
+const (
+	// completedTopic is the query that asks the peer which of the given jobs are completed. The argument and the
+	// response are JSON arrays of at most maxCompletedIDs IDs.
+	completedTopic  = "completed"
+	maxCompletedIDs = 10_000
+	// cancelTimeout bounds the wait for a slow peer to receive a cancel, and to send a completion.
+	cancelTimeout = 2 * time.Second
+
+	reasonCancelUnconfirmed = "peer_timeout: the peer did not report whether it has completed the job"
+)
 
 // confirmCancels asks a connected peer whether it has completed any of the cancelled jobs in out, and replaces the
 // outcome of each such job with the completion. ack is the durability that the client requires.

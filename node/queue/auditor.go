@@ -2,11 +2,13 @@ package queue
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lease"
+	"workmanager/jobs/ctxtime"
 	"workmanager/node/verify"
+	"workmanager/web/api"
 )
 
 const (
@@ -23,35 +25,48 @@ type sweptQuery struct {
 	Head jobs.LSeq          `json:"head"`
 }
 
-// Sweep restarts the matching chains of this node whose checkpoint has an unknown author. See verify.Host.
-func (l *leaser) Sweep(ctx context.Context, match func(jobs.Job) bool) error {
-	if err := l.saveRollbacks(ctx); err != nil {
-		return err
-	}
-	var rollbacks []lease.Rollback
-	err := l.store.JobTable.EachCheckpointed(ctx, func(j jobs.Job) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if match(j) && !l.table.KnowsAuthors(j) {
-			to := jobs.Progress{Done: 1, Value: j.V1}
-			rollbacks = append(rollbacks, lease.Rollback{ID: j.ID, V1: j.V1, Iterations: j.Iterations, From: j.Checkpoint.Done, To: to, Seen: j.Restarts})
-		}
-	})
-	if err != nil {
-		return err
-	}
-	l.mu.Lock()
-	for _, b := range rollbacks {
-		l.rollbacks = append(l.rollbacks, rollback{Rollback: b})
-	}
-	l.mu.Unlock()
-	return l.saveRollbacks(ctx)
-}
-
 // auditor runs the verifier, and agrees on quarantines with the peer.
 type auditor struct {
 	*deps
 	verifier *verify.Verifier
+}
+
+// Verify recomputes a sample of the workers' results, and has the peer confirm sweeps, until ctx is done.
+func (a *auditor) Verify(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() {
+		for ctxtime.Sleep(ctx, confirmInterval) == nil {
+			if err := a.confirmSweep(ctx); err != nil {
+				a.log.Debug("cannot end the sweep; will retry", "err", err)
+			}
+		}
+	})
+	return a.verifier.Run(ctx)
+}
+
+// Quarantines returns the quarantine records and their checksum.
+func (a *auditor) Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum) {
+	return a.verifier.Quarantines()
+}
+
+func (a *auditor) TakeQuarantines(ctx context.Context, rows []jobs.Quarantine) error {
+	return a.verifier.TakeQuarantines(ctx, rows)
+}
+
+func (a *auditor) QuarantineList(ctx context.Context) (api.QuarantineList, error) {
+	return a.verifier.QuarantineList(ctx)
+}
+
+// OrderQuarantine adds or lifts a quarantine. A change must follow the latest one to win the merge, so a node that is
+// behind first gets the peer's quarantines, which do not wait for the feed.
+func (a *auditor) OrderQuarantine(ctx context.Context, do, worker, by, reason string) error {
+	if behind := a.pair.Behind(); behind != nil {
+		if isShared, err := a.pair.ShareQuarantines(ctx); err != nil || !isShared {
+			return behind
+		}
+	}
+	return a.verifier.OrderQuarantine(ctx, do, worker, by, reason)
 }
 
 // confirmSweep ends a sweep once both nodes have swept their jobs, and have read each other's rows since. No job

@@ -218,3 +218,20 @@ func (r *reader) pollResults(ctx context.Context, query jobs.ResultsQuery, read 
 		}
 	}
 }
+
+// Find returns this node's view of a job. See sync.Host.
+func (r *reader) Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error) {
+	row, found, err := r.store.JobTable.Row(ctx, id)
+	if err != nil || !found {
+		return jobs.View{}, false, err
+	}
+	// Only a hash job has no kind.
+	if row.Job.Kind == "" {
+		return r.views([]jobs.Row{row})[0], true, nil
+	}
+	fullRow, err := r.store.JobTable.Version(ctx, id)
+	if err != nil || fullRow == nil {
+		return jobs.View{}, false, err
+	}
+	return fullRow.View(r.now()), true, nil
+}

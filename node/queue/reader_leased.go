@@ -19,8 +19,6 @@ const maxScanned = 1024
 // maxLeasedTasks bounds the leased program jobs in a list.
 const maxLeasedTasks = 10_000
 
-var _ peersync.Leaser = (*Queue)(nil)
-
 func (r *reader) LeasedHere(ctx context.Context, onlyIDs []jobs.ID, after jobs.ID, limit int) (peersync.LeasedPage, error) {
 	ids := r.leases.leasedIDs()
 	programJobs, err := r.store.TaskTable.LeasedTasks(ctx, maxLeasedTasks)
@@ -152,55 +150,3 @@ func (r *reader) mergePeerLeases(ctx context.Context, page []jobs.View) {
 }
 
 func compareID(a, b jobs.ID) int { return bytes.Compare(a[:], b[:]) }
-
-// LeasedChains counts the leased hash jobs of this node and, if its load report is recent, of the peer.
-func (l *leaser) LeasedChains() (n int64) {
-	if p := l.pair.Peer(); p.LoadFresh {
-		n = p.Load.Leased
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return n + int64(l.table.Leased())
-}
-
-// leasedIDs returns the hash jobs that this node has leased.
-func (l *leaser) leasedIDs() []jobs.ID {
-	isBehind, now := l.pair.Behind() != nil, l.now()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	ids := l.table.LeasedIDs()
-	// No lease expires while this node is behind. Omit the overdue ones, so that the peer takes over the jobs of dead
-	// workers; see takeover.fromBehind.
-	if isBehind {
-		ids = slices.DeleteFunc(ids, func(id jobs.ID) bool { return l.table.IsOverdue(now, id) })
-	}
-	return ids
-}
-
-// viewJob adds the state of its lease to a job.
-func (l *leaser) viewJob(j jobs.Job) jobs.View {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.table.View(j)
-}
-
-func (l *leaser) viewRows(page []jobs.Row) []jobs.View {
-	out := make([]jobs.View, len(page))
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for i := range page {
-		out[i] = l.table.View(page[i].Job)
-	}
-	return out
-}
-
-// attemptsOf counts the leases of each job, including those that its row lacks.
-func (l *leaser) attemptsOf(ids []jobs.ID) []uint32 {
-	attempts := make([]uint32, len(ids))
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for i, id := range ids {
-		attempts[i] = l.table.Attempts(id)
-	}
-	return attempts
-}
