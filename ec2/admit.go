@@ -32,14 +32,14 @@ func (s *Scheduler) Admit(id string, slot int, from netip.Addr) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m := s.machines[id]
+	m := s.inventory.machines[id]
 	// An unknown instance may have been launched since the last list. A follower lists rarely, so make it list sooner.
 	if m == nil {
-		s.listing.refreshSoon = true
+		s.inventory.listing.refreshSoon = true
 		s.wakeSoon()
 	}
 	switch {
-	case m == nil || !m.isDead() && !m.presumedAliveUntil.After(s.listing.listedAt):
+	case m == nil || !m.isDead() && !m.presumedAliveUntil.After(s.inventory.listing.listedAt):
 		return jobs.Errorf(jobs.CodeUnavailable, "EC2 does not list instance %s in fleet %s yet; this node lists again within a minute", id, s.cfg.Cluster).Retry(admitRetry)
 	case m.isDead():
 		return jobs.Errorf(jobs.CodeForbidden, "instance %s has ended, according to EC2", id)

@@ -25,7 +25,7 @@ func (s *Scheduler) shareDecision() *sharedDecision {
 		return nil
 	}
 	e := &s.decisions[n-1]
-	return &sharedDecision{At: e.Last, Want: e.Want, Have: e.Have, Held: e.Held, Why: fmt.Sprintf("%.*s", maxWhyLength, e.Why), Boot: s.est.boot}
+	return &sharedDecision{At: e.Last, Want: e.Want, Have: e.Have, Held: e.Held, Why: fmt.Sprintf("%.*s", maxWhyLength, e.Why), Boot: s.estimates.boot}
 }
 
 // leaderDecision returns the last decision of the peer that this node follows, or nil. s.mu must be held.
