@@ -4,8 +4,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"workmanager/jobs"
 )
 
 // maxExtraLaunches is the number of launches beyond the hourly limit that are allowed in any hour.
@@ -35,22 +33,4 @@ func (a *allowance) countLaunch(now time.Time, isExtra bool) {
 	if isExtra {
 		a.extra = append(a.extra, now)
 	}
-}
-
-// claimAllowance is called for a version that needs a machine. If the version has not used its allowance, this decision
-// may exceed the hourly limit by one launch.
-func (p *planner) claimAllowance(version *jobs.Program) {
-	if p.in.Allowed[version.ID.String()] {
-		p.programs.hasAllowance = true
-	}
-}
-
-// launchesLeft returns how many launches the hourly limit permits now.
-func (p *planner) launchesLeft() int {
-	limit := p.cfg.HourLimit()
-	left := limit - p.in.LaunchesLastHour
-	if limit > 0 && p.programs.hasAllowance {
-		return max(left, 1)
-	}
-	return left
 }

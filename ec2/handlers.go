@@ -146,3 +146,17 @@ func (p *planner) shareOf(k *Program, machineType string, n jobs.Needs) float64 
 	}
 	return 1 / float64(cmp.Or(k.Handler.Slots, p.in.Shapes[machineType].Cores, 1))
 }
+
+// planRollout keeps one machine that may run an awaited version. If there is none, it requests a launch to try the version.
+func (p *planner) planRollout(version *jobs.Program) {
+	mayRun := func(m *Machine) bool {
+		return !m.WithoutHandlers && findVersion(m.Versions, version).State != VersionFailed
+	}
+	if i := slices.IndexFunc(p.active, mayRun); i >= 0 {
+		p.programs.reserved[p.active[i].ID] = true
+		return
+	}
+	p.retireUnableToServe(version)
+	p.claimAllowance(version)
+	p.programs.extraLaunchReason = "the rollout of " + version.Kind() + " needs a worker as a trial"
+}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"workmanager/jobs"
 )
 
 // This file is the part of Plan that decides how many machines to launch, and into which slots.
@@ -212,4 +214,22 @@ func (p *planner) makeRoom(limits launchLimits) {
 	if !p.isRoomUseful {
 		p.addReason("no busy worker is drained for a type that every zone has recently refused")
 	}
+}
+
+// claimAllowance is called for a version that needs a machine. If the version has not used its allowance, this decision
+// may exceed the hourly limit by one launch.
+func (p *planner) claimAllowance(version *jobs.Program) {
+	if p.in.Allowed[version.ID.String()] {
+		p.programs.hasAllowance = true
+	}
+}
+
+// launchesLeft returns how many launches the hourly limit permits now.
+func (p *planner) launchesLeft() int {
+	limit := p.cfg.HourLimit()
+	left := limit - p.in.LaunchesLastHour
+	if limit > 0 && p.programs.hasAllowance {
+		return max(left, 1)
+	}
+	return left
 }

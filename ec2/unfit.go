@@ -3,6 +3,7 @@ package ec2
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"workmanager/jobs"
 )
@@ -44,6 +45,22 @@ func (in *Input) blockingFailure(version *jobs.Program) *VersionFailure {
 		}
 	}
 	return nil
+}
+
+// whyBlocked explains a blocked version. Clients read the text, so it quotes nothing of the program's output.
+func whyBlocked(now time.Time, f *VersionFailure) string {
+	const retry = "add a new version, or retry with 'workmanager fleet pause' and 'fleet resume'"
+	why := fmt.Sprintf("%s failed to start on %d instances in a row", f.Kind, failLimit)
+	if f.Trials > 0 {
+		why += " and in " + jobs.Plural(f.Trials, "trial")
+	}
+	switch {
+	case f.TrialAt.IsZero():
+		return why + ", and no trial is left: " + retry
+	case now.Before(f.TrialAt):
+		return fmt.Sprintf("%s, and the next trial is at %s UTC: wait, %s", why, f.TrialAt.UTC().Format(time.TimeOnly), retry)
+	}
+	return why + ", so one instance tries it first"
 }
 
 // whyUnserved explains the jobs of a kind that no registered program may run. Only operators read the text.

@@ -18,6 +18,15 @@ const (
 	maxRollouts = 4 * jobs.MaxHandlerPrograms
 )
 
+// rolloutTracker follows the rollouts of new handler versions that operators wait for. A caller polls either node. The
+// follower forwards the request to the leader, which keeps or launches one machine for the version and sends the
+// rollout's state back. Nothing is saved: a rollout is dropped soon after the last request.
+type rolloutTracker struct {
+	env
+	versions *versionTracker     // only read
+	byKey    map[string]*rollout // see rolloutKey
+}
+
 // RolloutState is the state of a rollout. All states but RolloutWaiting are final.
 type RolloutState string
 
@@ -49,42 +58,6 @@ type rollout struct {
 // rolloutKey returns the key of a rollout. It includes the caller, so that a later caller does not get the final state
 // of an earlier one.
 func rolloutKey(registration, caller string) string { return registration + " " + caller }
-
-// CheckRollouts returns an error if the leader is known not to track rollouts.
-func (s *Scheduler) CheckRollouts() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case s.leading || s.peer.isUnreachable:
-	case s.peer.leadsWithoutRollouts:
-		return jobs.Errorf(jobs.CodeConflict, "the other node leads the fleet, and its release cannot wait for a rollout: upgrade it")
-	case s.peer.leadsWithoutHandlers:
-		return jobs.Errorf(jobs.CodeConflict, "the other node leads the fleet and launches nothing for handlers: start it with --fleet-runs %s", s.cfg.Runs)
-	}
-	return nil
-}
-
-// AwaitRollout returns the state of a registration's rollout without waiting. A registration is one version of a handler
-// program. As long as the caller keeps polling, the fleet keeps or launches a machine for that version.
-func (s *Scheduler) AwaitRollout(now time.Time, registration jobs.ID, caller string) Rollout {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r := s.rollouts.renew(now, rolloutKey(registration.String(), caller))
-	if r == nil {
-		return waitingFor("the end of one of %d other rollouts", maxRollouts)
-	}
-	r.requestedLocallyAt = now
-	return r.Rollout
-}
-
-// rolloutTracker follows the rollouts of new handler versions that operators wait for. A caller polls either node. The
-// follower forwards the request to the leader, which keeps or launches one machine for the version and sends the
-// rollout's state back. Nothing is saved: a rollout is dropped soon after the last request.
-type rolloutTracker struct {
-	env
-	versions *versionTracker     // only read
-	byKey    map[string]*rollout // see rolloutKey
-}
 
 // renew records a request, and returns its rollout, or nil if there are too many.
 func (t *rolloutTracker) renew(now time.Time, key string) *rollout {
@@ -221,20 +194,6 @@ func (c *versionStatus) rollout() Rollout {
 		return c.failure
 	}
 	return waitingFor("%s to boot", cmp.Or(c.booting, "a new worker"))
-}
-
-// planRollout keeps one machine that may run an awaited version. If there is none, it requests a launch to try the version.
-func (p *planner) planRollout(version *jobs.Program) {
-	mayRun := func(m *Machine) bool {
-		return !m.WithoutHandlers && findVersion(m.Versions, version).State != VersionFailed
-	}
-	if i := slices.IndexFunc(p.active, mayRun); i >= 0 {
-		p.programs.reserved[p.active[i].ID] = true
-		return
-	}
-	p.retireUnableToServe(version)
-	p.claimAllowance(version)
-	p.programs.extraLaunchReason = "the rollout of " + version.Kind() + " needs a worker as a trial"
 }
 
 // endBlocked ends the open rollouts if a decision leaves the fleet without a worker because of a limit.

@@ -93,27 +93,3 @@ func (t *programTracker) knownShapes() Shapes {
 	}
 	return out
 }
-
-// Unfit returns why nothing is launched for a program job, or "" if the fleet can run the job. handler
-// is the program that serves the job's kind, or nil for a sandboxed program.
-func (s *Scheduler) Unfit(now time.Time, handler *jobs.Program, n jobs.Needs) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	in := Input{Shapes: s.programs.knownShapes(), WithoutPrograms: s.programs.withoutPrograms, Failures: s.versions.records.failures(), LeaderLacksHandlers: s.leaderLacksHandlers()}
-	return (&planner{now: now, cfg: s.cfg, in: &in}).whyUnfit(handler, n)
-}
-
-func (s *Scheduler) leaderLacksHandlers() bool { return !s.leading && s.peer.leadsWithoutHandlers }
-
-// programsCost returns the dollars still to be paid for program jobs, from the machine time estimated by the last
-// scaling decision and the mean hourly price. The result is 0 if a price is unknown.
-func (s *Scheduler) programsCost(machines []FleetMachine) float64 {
-	price := s.launches.price(s.cfg.Offer(0))
-	for i, m := range machines {
-		if m.Price <= 0 {
-			return 0
-		}
-		price += (m.Price - price) / float64(i+1) // running mean
-	}
-	return price * s.lastDecision.MachineSeconds / time.Hour.Seconds()
-}

@@ -2,7 +2,6 @@ package ec2
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -14,6 +13,21 @@ import (
 // trialDelays are the waits before each trial. A version is blocked after failing on failLimit instances, and a trial is
 // a single launch that tests it again.
 var trialDelays = []time.Duration{15 * time.Minute, time.Hour, 4 * time.Hour}
+
+// versionTracker follows the newest versions of handler programs, so that the fleet does not launch instance after instance
+// for one that does not start. The leader counts the failures, saves them and shares them with its peer.
+type versionTracker struct {
+	env
+	newest   map[string]*jobs.Program // newest version of each handler program, by ID; nil before the first step
+	records  versionRecords           // only for the versions in newest
+	unlisted map[string][]Version     // reported by workers whose machines this node does not see
+}
+
+// nodeStatus is what the versionTracker needs to know of leadership and pauses.
+type nodeStatus struct {
+	leads, isPeerUnreachable bool
+	toggles                  uint64 // launchPause.toggles
+}
 
 // VersionState is the state of a version of a handler program on one instance.
 type VersionState string
@@ -151,37 +165,6 @@ func findVersion(reports []Version, p *jobs.Program) Version {
 		return reports[i]
 	}
 	return Version{}
-}
-
-// ReportHandlers records the versions on an instance. It ignores a report from an unknown instance, which is safe because
-// workers repeat their reports.
-func (s *Scheduler) ReportHandlers(instance string, versions []Version) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if m := s.inventory.machines[instance]; m != nil {
-		m.handlers.versions = versions
-		m.handlers.hasResponded = true
-	} else if s.inventory.hasWorker(instance) {
-		s.versions.unlisted[instance] = versions
-	}
-}
-
-// RegistryChanged signals that a program was added or removed. It never blocks.
-func (s *Scheduler) RegistryChanged() { s.wakeSoon() }
-
-// versionTracker follows the newest versions of handler programs, so that the fleet does not launch instance after instance
-// for one that does not start. The leader counts the failures, saves them and shares them with its peer.
-type versionTracker struct {
-	env
-	newest   map[string]*jobs.Program // newest version of each handler program, by ID; nil before the first step
-	records  versionRecords           // only for the versions in newest
-	unlisted map[string][]Version     // reported by workers whose machines this node does not see
-}
-
-// nodeStatus is what the versionTracker needs to know of leadership and pauses.
-type nodeStatus struct {
-	leads, isPeerUnreachable bool
-	toggles                  uint64 // launchPause.toggles
 }
 
 // trackNewest records the newest versions, and drops the state of all others. It grants each new version an allowance.
@@ -375,20 +358,4 @@ func (t *versionTracker) checkRecovery(now time.Time, p *jobs.Program, failedAt 
 		isRecovering = true
 	}
 	return isRecovering, false
-}
-
-// whyBlocked explains a blocked version. Clients read the text, so it quotes nothing of the program's output.
-func whyBlocked(now time.Time, f *VersionFailure) string {
-	const retry = "add a new version, or retry with 'workmanager fleet pause' and 'fleet resume'"
-	why := fmt.Sprintf("%s failed to start on %d instances in a row", f.Kind, failLimit)
-	if f.Trials > 0 {
-		why += " and in " + jobs.Plural(f.Trials, "trial")
-	}
-	switch {
-	case f.TrialAt.IsZero():
-		return why + ", and no trial is left: " + retry
-	case now.Before(f.TrialAt):
-		return fmt.Sprintf("%s, and the next trial is at %s UTC: wait, %s", why, f.TrialAt.UTC().Format(time.TimeOnly), retry)
-	}
-	return why + ", so one instance tries it first"
 }
