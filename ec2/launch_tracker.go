@@ -52,7 +52,7 @@ func (t *launchTracker) fillInput(now time.Time, in *Input) {
 	in.LaunchesLastHour, in.Allowed = len(t.counts.lastHour), t.allowance.eligibleVersions(now)
 	in.Unregistered = t.unregistered
 
-	in.PausedUntil, in.Pause = t.pause.until, t.pause.why
+	in.PausedUntil, in.Pause = t.pause.until, t.pause.why.text
 	if t.pause.blocked != "" {
 		in.PausedUntil, in.Pause = now.Add(t.cfg.interval()), t.pause.blocked
 		in.Slots = nil // their subnets and prices may be unknown

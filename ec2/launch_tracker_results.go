@@ -108,15 +108,15 @@ func (t *launchTracker) recordRefusal(now time.Time, x Slot, refusal *Refusal) (
 			return "other types are tried", true
 		}
 		t.pause.extend(now.Add(launchPauseTime), freePlanPause)
-		t.log.Error("launch rejected", "code", refusal.Code, "text", freePlanPause)
+		t.log.Error("launch rejected", "code", refusal.Code, "text", freePlanPause.text)
 		return "launches pause for " + launchPauseTime.String(), false
 
 	case Unverified:
-		if t.pause.why != unverifiedPause {
-			t.log.Warn("launch rejected", "code", refusal.Code, "text", unverifiedPause)
+		if t.pause.why.cause != causeUnverified {
+			t.log.Warn("launch rejected", "code", refusal.Code, "text", unverifiedPause.text)
 		}
 		t.pause.extend(now.Add(t.cfg.Scaled(unverifiedRetry)), unverifiedPause)
-		return unverifiedPause, false
+		return unverifiedPause.text, false
 
 	case Mismatch:
 		pause := t.ledger.handleMismatch(now, t.inventory.listing.completeAt, x)
@@ -146,7 +146,7 @@ func (t *launchTracker) recordRefusal(now time.Time, x Slot, refusal *Refusal) (
 			t.ledger.throttledAt = time.Time{}
 		}
 		wait := time.Duration(t.jitter(int64(t.pause.throttle))) + time.Second
-		t.pause.extend(now.Add(wait), refusal.Code)
+		t.pause.extend(now.Add(wait), pauseReason{causeOther, refusal.Code})
 		return "retried in " + seconds(wait), false
 	}
 
@@ -155,7 +155,7 @@ func (t *launchTracker) recordRefusal(now time.Time, x Slot, refusal *Refusal) (
 	if t.ledger.exclude(now, launchPauseTime, refusal.Code, func(o Offer) bool { return o == x.Offer }) {
 		return "other offers are tried", true
 	}
-	t.pause.extend(now.Add(launchPauseTime), refusal.Error())
+	t.pause.extend(now.Add(launchPauseTime), pauseReason{causeOther, refusal.Error()})
 	return "launches pause for " + launchPauseTime.String(), false
 }
 
@@ -231,7 +231,7 @@ func (t *launchTracker) countUnregistered(now time.Time, m *machine) {
 		if strings.HasPrefix(m.Reason, "Client.InternalError") || strings.HasPrefix(m.Reason, "Client.InvalidKMSKey") {
 			why += "; the nodes may lack permission for the key that encrypts volumes: setup.sh --kms-key"
 		}
-		t.pause.extend(now.Add(launchPauseTime), why)
+		t.pause.extend(now.Add(launchPauseTime), pauseReason{causeOther, why})
 	}
 }
 

@@ -11,7 +11,7 @@ type peerState struct {
 	isUnreachable bool
 	readiness     readiness
 	// These four fields are set only if the peer leads.
-	pause        string // see launchTracker.pauseReason
+	pause        pauseReason
 	stalledBy    Limit  // see Stall.Limit
 	refusal      string // see Stall.Refusal
 	nextLaunchAt time.Time

@@ -1,9 +1,6 @@
 package ec2
 
-import (
-	"fmt"
-	"time"
-)
+import "time"
 
 // leaseReportTTL is how long the leases in a quarantined worker's last report still count. The nodes reject the worker's
 // new reports, so a report that is older than leaseReportTTL predates the quarantine.
@@ -12,7 +9,7 @@ const leaseReportTTL = 5 * time.Second
 // quarantineTracker keeps the fleet from endlessly replacing workers that the nodes quarantine for suspected wrong results.
 type quarantineTracker struct {
 	env
-	pauseLaunches func(until time.Time, why string)
+	pauseLaunches func(until time.Time, why pauseReason)
 	count         int       // workers in a row that were quarantined
 	lastAt        time.Time // when count last grew
 }
@@ -54,7 +51,7 @@ func (t *quarantineTracker) add(now time.Time, m *machine) {
 	m.countedUnhealthy = true
 	t.count, t.lastAt = t.count+1, now
 	if t.count >= failLimit {
-		t.pauseLaunches(now.Add(launchPauseTime), fmt.Sprintf("%d workers in a row were quarantined, the last for: %s", t.count, m.quarantined))
+		t.pauseLaunches(now.Add(launchPauseTime), pausef("%d workers in a row were quarantined, the last for: %s", t.count, m.quarantined))
 	}
 }
 

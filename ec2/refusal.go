@@ -62,14 +62,14 @@ const UnverifiedReason = "AWS is still verifying the account for this region (Pe
 	"which usually takes minutes and can take 4 hours"
 
 // unverifiedPause is the reason of a pause after an Unverified refusal.
-const unverifiedPause = UnverifiedReason + "; the launch is retried every minute"
+var unverifiedPause = pauseReason{causeUnverified, UnverifiedReason + "; the launch is retried every minute"}
 
 // FreePlanAdvice is the remedy for a FreePlan refusal.
 const FreePlanAdvice = "set --types c7i-flex.large,m7i-flex.large ($0.085 and $0.096 an hour) at both nodes, or upgrade the account to the Paid plan; " +
 	"the Free plan also allows t3.small ($0.021), t3.micro ($0.010), t4g.small ($0.017) and t4g.micro ($0.008)"
 
 // freePlanPause is the reason of a pause after every type was rejected as FreePlan.
-const freePlanPause = "the AWS account is on the Free plan, which allows none of the fleet's instance types: " + FreePlanAdvice
+var freePlanPause = pauseReason{causeFreePlan, "the AWS account is on the Free plan, which allows none of the fleet's instance types: " + FreePlanAdvice}
 
 // NewRefusal returns the Refusal for an error code and message of EC2.
 func NewRefusal(code, text string) *Refusal {
