@@ -45,7 +45,7 @@ func newLaunchTracker(e env, jitter func(int64) int64) launchTracker {
 	}
 }
 
-// fillInput sets the fields of in that say what may be launched.
+// fillInput sets the fields of in that determine what may be launched.
 func (t *launchTracker) fillInput(now time.Time, in *Input) {
 	in.Slots = t.freeSlots(now)
 	in.QuotaMax, in.ShortTypes = t.ledger.quotaMax(now), t.ledger.shortTypes(now)

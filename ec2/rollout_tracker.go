@@ -215,7 +215,7 @@ func (t *rolloutTracker) endBlocked(in *Input, d *Decision, leads, isThrottled b
 	}
 }
 
-// share tells the peer which rollouts are awaited here and, if this node leads, their states.
+// share adds to out the rollouts that are awaited here and, if this node leads, the states of all.
 func (t *rolloutTracker) share(now time.Time, out *sharedState, leads bool) {
 	out.HasRollouts = true
 	out.Rollouts = map[string]Rollout{}

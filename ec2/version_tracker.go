@@ -187,7 +187,7 @@ func (t *versionTracker) trackNewest(newest jobs.Programs, a *allowance) {
 	maps.DeleteFunc(t.unlisted, func(id string, _ []Version) bool { return !t.inventory.hasWorker(id) })
 }
 
-// merge adopts the newer records of the peer, or of a saved state. It omits those of removed versions, which the nodes
+// merge adopts the newer records of the peer, or of a saved state. It omits removed versions, whose records the nodes
 // would otherwise pass back and forth for ever.
 func (t *versionTracker) merge(other versionRecords) {
 	if !t.cfg.Runs.Handlers() {
