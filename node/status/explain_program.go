@@ -162,7 +162,12 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 		return err
 	}
 	offers := r.cfg.Offers(v.Job, program != nil)
-	if last := len(t.Tries) - 1; last >= 0 && len(offers) > 1 {
+	var idleWorker string
+	var reservedFor time.Duration
+	if r.cfg.Reservation != nil {
+		idleWorker, reservedFor = r.cfg.Reservation(ctx, v.Job, t, program != nil)
+	}
+	if last := len(t.Tries) - 1; last >= 0 && len(offers) > 1 && idleWorker == "" {
 		preferred := "a worker"
 		if t.Group.Key != "" {
 			preferred = "an idle worker"
@@ -215,6 +220,10 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 			addReason(e, "Queued behind %s.", formatJobs(n, v.Kind))
 		}
 		return nil // more workers would not help
+	case idleWorker != "":
+		e.Text = fmt.Sprintf("Waiting: attempt %d of %d is reserved for a worker that is busy.", t.Failures+1, t.Retries+1)
+		addReason(e, "Worker %s is idle, but has failed at this job or at similar ones. It gets the job in %s, unless another worker is free sooner.",
+			idleWorker, formatEstimate(reservedFor.Seconds()))
 	case isFair:
 		e.Text = describeTurn(n, v.Kind)
 	case ahead == 0:

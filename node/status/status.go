@@ -66,6 +66,8 @@ type Config struct {
 	OtherOwners func(j jobs.Job, registered bool) []string
 	// Exclusions explains why some of the workers that request jobs like j will not get j. It may be nil.
 	Exclusions func(j jobs.Job, t *jobs.Task, registered bool) []string
+	// Reservation returns an idle worker that leaves the retry of j to others, or "", and for how long. It may be nil.
+	Reservation func(ctx context.Context, j jobs.Job, t *jobs.Task, registered bool) (worker string, left time.Duration)
 	// SetAside counts the workers whose failed jobs succeed elsewhere. It may be nil.
 	SetAside func() int
 	// Unconfined counts the workers without a sandbox, by cause. It may be nil.

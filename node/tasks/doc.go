@@ -28,6 +28,7 @@
 //	workers.go                     their offers: which jobs they ask for, and with which resources
 //	workers_holders.go             which of them hold leases
 //	workers_choice.go              ranks them, so that a retry goes to another worker
+//	workers_explain.go             why a worker does not get a job
 //	workers_fleet.go               orders the fleet's workers, so that they are filled one after another
 //	workers_records.go             deprioritizes a worker if its failed jobs succeed elsewhere
 //	workers_suspects.go            isolates the jobs that may be crashing their workers

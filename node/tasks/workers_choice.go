@@ -2,23 +2,22 @@ package tasks
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"slices"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
-	"workmanager/node/internal/shellwords"
 )
 
 const (
 	// activeWindow is how long a worker counts as active after a request or a lease. A live worker asks again at once,
 	// so one that is silent for longer has probably exited.
 	activeWindow = 2 * time.Second
-	// retryCooldown is how long a worker leaves a job that it has just failed to any other active worker.
+	// retryCooldown is how long a worker leaves a job that it has just failed to any other active worker. It is also how
+	// long a retry that is due waits for a better-ranked one.
 	retryCooldown = 10 * time.Second
-	// maxDeferral is how long a failed job is reserved for a better-ranked active worker.
+	// maxDeferral replaces it for a job's last retry; see deferral.
 	maxDeferral = 10 * time.Minute
 )
 
@@ -66,19 +65,32 @@ func (c *chooser) since(t time.Time) time.Duration {
 	return c.workers.taskTable.LeaseTime().Sub(t).Abs()
 }
 
-// isRetry reports whether a job has failed recently enough to be reserved for a better worker.
+// readyFor returns how long a job that has been tried has been ready again.
+func (c *chooser) readyFor(task *jobs.Task) time.Duration {
+	return c.since(laterTime(task.ReadyAt, task.Tries[len(task.Tries)-1].End()))
+}
+
+// isRetry reports whether a job has failed, and became due recently enough to be reserved for a better worker.
 func (c *chooser) isRetry(task *jobs.Task) bool {
-	tries := task.RecentTries()
-	return task.Failures > 0 && len(tries) > 0 && c.since(tries[len(tries)-1].End()) < maxDeferral
+	return task.Failures > 0 && len(task.RecentTries()) > 0 && c.readyFor(task) < maxDeferral
+}
+
+func isLastRetry(task *jobs.Task) bool { return task.Failures > 0 && task.Failures >= task.Retries }
+
+// deferral returns for how long a worker leaves a retry that is due to a better-ranked worker. That one may be busy, so
+// a long wait pays only if another failure would be final, or is likely.
+func (c *chooser) deferral(worker string, j *store.ReadyJob) time.Duration {
+	isSubmitter := c.queue == nil
+	if isLastRetry(&j.Task) || isBlockingGroup(&j.Task) || isSubmitter || c.workers.isSetAside(worker, j) {
+		return maxDeferral
+	}
+	return retryCooldown
 }
 
 // isNewlyReady reports whether a job that has been tried became ready within activeWindow. For that long, all the peer's
 // workers count as active. This node does not see their requests, but one that is waiting takes the job at once.
 func (c *chooser) isNewlyReady(task *jobs.Task) bool {
-	if len(task.Tries) == 0 {
-		return false
-	}
-	return c.since(laterTime(task.ReadyAt, task.Tries[len(task.Tries)-1].End())) < activeWindow
+	return len(task.Tries) > 0 && c.readyFor(task) < activeWindow
 }
 
 // isBlockingGroup reports whether a job has been tried, and other jobs of its group may be waiting for the retry. Such a
@@ -102,10 +114,18 @@ func (c *chooser) prefersOther(ctx context.Context, worker string, j *store.Read
 	if !isBlockingGroup(task) && c.hasJustFailed(worker, task) && c.hasOtherWorkers(ctx, worker, j) {
 		return true
 	}
+
 	ownRank := ws.rankOf(worker, j)
-	if ownRank == rankHealthy || !c.isRetry(task) && ownRank != rankSetAside {
+	switch {
+	case ownRank == rankHealthy:
 		return false
+	case ownRank == rankSetAside: // for any job, and for any time
+	case !c.isRetry(task):
+		return false
+	case c.readyFor(task) >= c.deferral(worker, j):
+		return c.bestSubmitter(j) < ownRank
 	}
+
 	key := rankKey{jobs: recordKeyOf("", j.Owner, j.Kind, task), needs: task.Needs}
 	if len(task.Tries) > 0 {
 		key.id = j.ID
@@ -168,7 +188,7 @@ func (c *chooser) bestSubmitter(j *store.ReadyJob) rank {
 			continue
 		}
 		r := ws.rankOf(v.Worker, j)
-		if r < rankSetAside && task.Failures > 0 && task.Failures >= task.Retries {
+		if r < rankSetAside && isLastRetry(task) {
 			return rankSubmitter
 		}
 		best = min(best, r)
@@ -270,27 +290,15 @@ func (ws *Workers) rankLocked(worker string, j *store.ReadyJob) rank {
 	return rankSetAside
 }
 
+// isSetAside reports whether a worker is set aside for jobs like j, even if it has failed at j itself.
+func (ws *Workers) isSetAside(worker string, j *store.ReadyJob) bool {
+	similar := store.ReadyJob{Kind: j.Kind, Owner: j.Owner, Task: j.Task}
+	similar.Task.Tries = nil
+	return ws.rankOf(worker, &similar) == rankSetAside
+}
+
 // isActive reports whether a worker is waiting for a job, or has recently asked for or held one. ws.mu is
 // held.
 func (ws *Workers) isActive(worker string, now time.Time) bool {
 	return ws.waiting[worker] > 0 || now.Sub(ws.lastActiveAt[worker]) < activeWindow || now.Sub(ws.holders.seenAt[worker]) < activeWindow
-}
-
-// maxExclusions bounds the sentences that Exclusions returns.
-const maxExclusions = 5
-
-// Exclusions returns a sentence for each matching worker that is quarantined or set aside.
-func (ws *Workers) Exclusions(j jobs.Job, task *jobs.Task, registered bool) []string {
-	var sentences []string
-	ready := &store.ReadyJob{ID: j.ID, Kind: j.Kind, Owner: j.Owner, Task: *task}
-	for _, worker := range ws.Names(j.Kind, j.Owner, registered) {
-		switch {
-		case ws.roster.IsQuarantined(worker):
-			arg := shellwords.PlainOr(worker, "WORKER")
-			sentences = append(sentences, fmt.Sprintf("Worker %s is quarantined and gets no jobs; to undo that, run 'workmanager quarantine lift %s'.", worker, arg))
-		case ws.rankOf(worker, ready) == rankSetAside:
-			sentences = append(sentences, fmt.Sprintf("Worker %s is set aside: its failed %s jobs passed elsewhere, so it gets such jobs only if no other worker is active.", worker, j.Kind))
-		}
-	}
-	return sentences[:min(len(sentences), maxExclusions)]
 }

@@ -11,11 +11,11 @@ import (
 )
 
 // Guarantee: failing-jobs.
-func TestLease_retryGoesToAnotherWorker(t *testing.T) {
+func TestLease_lastRetryGoesToAnotherWorker(t *testing.T) {
 	f := start(t)
 	f.order(jobs.Order{ID: jobs.ID{1}})
 	long := f.ask("good", time.Hour)
-	f.order(jobs.Order{ID: jobs.ID{2}, Retries: 5})
+	f.order(jobs.Order{ID: jobs.ID{2}, Retries: 2})
 	for _, worker := range []string{"bad1", "bad2"} {
 		f.mustEnd(f.ask(worker, time.Hour), "no module")
 		f.advance(20 * time.Second)
@@ -30,6 +30,50 @@ func TestLease_retryGoesToAnotherWorker(t *testing.T) {
 	f.advance(15 * time.Second) // the good worker has gone
 	if f.ask("bad1", time.Hour) == nil {
 		t.Error("the job waits for a worker that is not active")
+	}
+}
+
+// Guarantee: failing-jobs.
+func TestLease_retryWaitsForABusyWorkerFromWhenItIsDue(t *testing.T) {
+	for name, c := range map[string]struct {
+		retries     int
+		delay, wait time.Duration
+		isSetAside  bool
+	}{
+		"earlier retry":                   {retries: 2, delay: time.Second, wait: 10 * time.Second},
+		"earlier retry after an hour":     {retries: 2, delay: time.Hour, wait: 10 * time.Second},
+		"last retry":                      {retries: 1, delay: time.Second, wait: 10 * time.Minute},
+		"last retry after an hour":        {retries: 1, delay: time.Hour, wait: 10 * time.Minute},
+		"earlier retry, worker set aside": {retries: 2, delay: time.Second, wait: 10 * time.Minute, isSetAside: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := start(t)
+			job := f.order(jobs.Order{ID: jobs.ID{10}, Retries: c.retries}).Job
+			failing := f.ask("bad", time.Hour)
+			if c.isSetAside {
+				f.setAside("bad", "good")
+			}
+			f.order(jobs.Order{ID: jobs.ID{11}})
+			f.ask("good", jobs.MaxTaskLease)
+			_, err := f.Report(t.Context(), []jobs.TaskReport{{Ticket: failing.Ticket, Error: "no module", RetryAfter: c.delay}})
+			jobstest.Check(t, err)
+
+			f.advance(c.delay)
+			f.advance(c.wait - time.Second)
+			if f.ask("bad", time.Hour) != nil {
+				t.Fatalf("the worker that failed got the retry in under %v", c.wait)
+			}
+			task, _, err := f.store.TaskTable.Task(t.Context(), job.ID)
+			jobstest.Check(t, err)
+			if idle, left := f.Reservation(t.Context(), job, &task, false); idle != "bad" || left != time.Second {
+				t.Errorf("got a reservation against %q for %v, want bad for 1s", idle, left)
+			}
+
+			f.advance(time.Second)
+			if f.ask("bad", time.Hour) == nil {
+				t.Errorf("the retry waits for more than %v", c.wait)
+			}
+		})
 	}
 }
 
@@ -126,7 +170,7 @@ func TestQuarantine_endsLeases(t *testing.T) {
 	f.mustEnd(f.ask("dead", time.Hour), "") // the job has no retries
 }
 
-func TestLease_afterARestartRetryWaitsForABusyWorker(t *testing.T) {
+func TestLease_afterARestartLastRetryWaitsForABusyWorker(t *testing.T) {
 	for name, c := range map[string]struct {
 		held   jobs.Order // the job of the busy worker
 		client string     // of the failing worker; "" if it serves all
@@ -146,7 +190,7 @@ func TestLease_afterARestartRetryWaitsForABusyWorker(t *testing.T) {
 			held.Worker, held.Action.Kind = cmp.Or(held.Worker, "good"), cmp.Or(held.Action.Kind, "k")
 			busy, err := f.Submit(t.Context(), []jobs.Order{held}, jobs.AckDefault)
 			jobstest.Check(t, err)
-			f.order(jobs.Order{ID: jobs.ID{2}, Owner: "ann", Retries: 5})
+			f.order(jobs.Order{ID: jobs.ID{2}, Owner: "ann", Retries: 1})
 			f.mustEnd(f.ask("bad", time.Hour), "no module")
 			f.close()
 			f.open("")
