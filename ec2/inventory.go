@@ -58,21 +58,21 @@ type machine struct {
 	// previous one.
 	presumedAliveUntil time.Time
 
-	// The Scheduler's: what it has decided.
+	// Owned by the Scheduler: what it has decided.
 	drainAt       time.Time
 	suspectSince  time.Time // when the machine began to seem lost
 	isTerminating bool
 	surplus       bool // the machine was terminated because it was not needed
 
-	// The quarantineTracker's.
+	// Owned by quarantineTracker.
 	quarantined      string // why the worker is quarantined, or ""
 	countedUnhealthy bool   // the machine is included in its count
 
-	countedUnregistered bool            // the launchTracker's: the machine is included in unregistered
-	isBilled            bool            // the bill's
-	bootMeasured        bool            // the estimates': the boot time is included, or cannot be measured
-	programs            machinePrograms // the programTracker's
-	handlers            machineHandlers // the versionTracker's
+	countedUnregistered bool            // owned by launchTracker: the machine is included in unregistered
+	isBilled            bool            // owned by bill
+	bootMeasured        bool            // owned by estimates: the boot time is included, or cannot be measured
+	programs            machinePrograms // owned by programTracker
+	handlers            machineHandlers // owned by versionTracker
 }
 
 func (m *machine) isDead() bool { return !m.endedAt.IsZero() }

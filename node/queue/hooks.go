@@ -15,7 +15,7 @@ type host interface {
 }
 
 // Hooks passes the store's commits and the engine's calls to a queue that is created after both. Commits come through
-// a hook, so that the peer's rows take the same path as this node's. Those before New are ignored. The engine must not
+// a hook, so that the peer's rows take the same path as this node's. Commits before New are ignored. The engine must not
 // serve or run before New.
 type Hooks struct {
 	host // nil until New is called

@@ -43,7 +43,7 @@ type leaser struct {
 	savingRollbacks sync.Mutex    // allows one commit of rollbacks at a time
 	losses          []loss        // expired leases, not committed yet; used only by Queue.Run
 
-	mu             sync.Mutex // guards the fields below; never held during a call to the store
+	mu             sync.Mutex // guards the fields below; never held while waiting for the store
 	table          *lease.Table
 	workers        map[string]*workerInfo // keyed by jobs.Worker.Key
 	lastDetails    loadDetails
@@ -78,6 +78,7 @@ func (l *leaser) wakeAll() {
 	l.wakeWorkers(1)
 }
 
+// recordWorker records a request of w. l.mu must be held.
 func (l *leaser) recordWorker(now time.Time, w jobs.Worker) {
 	if s := l.workers[w.Key()]; s != nil {
 		s.worker, s.at = w, now

@@ -15,7 +15,7 @@ type loader struct {
 	cache  *cache
 	refill chan struct{} // signals that the window needs a page; capacity 1
 
-	mu          *sync.Mutex  // leaser.mu; guards the rest, and is held during calls of the two functions
+	mu          *sync.Mutex  // leaser.mu; guards the fields below, and is held during calls of wakeWorkers and isFetching
 	table       *lease.Table // leaser.table
 	window      window
 	reads       map[*pageRead]struct{} // reads in progress, whose jobs will enter the table

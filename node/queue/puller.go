@@ -22,7 +22,7 @@ import (
 type puller struct {
 	*deps
 	pulls        pull.Node
-	markingPulls sync.RWMutex // read-locked while results are marked as pulled
+	markingPulls sync.RWMutex // read-locked while results are marked as pulled, so that AwaitPulls can wait
 }
 
 // HandOut serves a consuming pull. It returns the oldest results of both nodes that are not yet pulled. Repeating a
