@@ -592,18 +592,31 @@ function signedSeconds(delay) {
   }
 }
 
+/** @type {Set<string>} The warnings of optionSeconds. */
+const loggedFallbacks = new Set();
+
 /**
- * Returns the seconds of an option that the client itself applies, or throws. They may be negative or infinite.
+ * Returns the seconds of an option that the client itself applies. They may be negative or infinite.
+ *
+ * For an invalid value, it warns once and returns fallback, since release 0.14.0 checked none and could run jobs.
+ * It throws only where that release failed too: if a request needs the value, and that converts to no number.
  * @param {string} name
  * @param {Duration} value
+ * @param {{fallback: number, warn: (message: string) => void, isSent?: boolean}} options
  * @returns {number}
  */
-function optionSeconds(name, value) {
+function optionSeconds(name, value, { fallback, warn, isSent = false }) {
   if (value === null) return value; // as in earlier releases: 0, or for a lease the node's default
 
   const seconds = typeof value === "string" ? signedSeconds(value) : value;
   if (typeof seconds === "number" && !Number.isNaN(seconds)) return seconds;
-  throw new RangeError(`invalid ${name} ${inspect(value)}; give seconds, or a string such as "10m"`);
+
+  const problem = `invalid ${name} ${inspect(value)}; give seconds, or a string such as "10m"`;
+  if (isSent && Number.isNaN(Number(value))) throw new RangeError(problem);
+
+  if (!loggedFallbacks.has(problem)) warn(`${problem}; using ${fallback === Infinity ? "no limit" : `${fallback} s`}`);
+  loggedFallbacks.add(problem);
+  return fallback;
 }
 
 /**
@@ -2292,8 +2305,11 @@ const TIMED_OUT = "timed out after"; // how the error of a timeout begins, also 
  * @property {string} [stderr]
  */
 
-/** @param {any[]} args The arguments of work, in either form. */
-function workerConfig(args) {
+/**
+ * @param {any[]} args The arguments of work, in either form.
+ * @param {{warn: (message: string) => void, holdsLeases: boolean}} client
+ */
+function workerConfig(args, { warn, holdsLeases }) {
   const isSingle = typeof args[0] !== "object" || args[0] === null;
   if (isSingle) checkKind(args[0]);
   const handlers = handlerMap(isSingle ? { [args[0]]: args[1] } : args[0]);
@@ -2309,10 +2325,11 @@ function workerConfig(args) {
     throw new RangeError(`concurrency must be an integer of at least 1, not ${inspect(concurrency)}`);
   }
   const defaultName = `${hostname().slice(0, 80)}-${process.pid}`.replace(/[^!-~]/g, "_");
-  const settings = { concurrency, lease: optionSeconds("lease", lease), name: name || defaultName };
+  const leaseSeconds = optionSeconds("lease", lease, { fallback: 30, warn, isSent: holdsLeases });
+  const settings = { concurrency, lease: leaseSeconds, name: name || defaultName };
   // In a handler, this has the worker's settings, as in earlier releases.
   for (const [kind, handler] of handlers) handlers.set(kind, handler.bind({ kind, handler, ...settings }));
-  const shutdown = { shutdownTimeout: optionSeconds("shutdownTimeout", shutdownTimeout), signal, signals };
+  const shutdown = { shutdownTimeout: optionSeconds("shutdownTimeout", shutdownTimeout, { fallback: 25, warn }), signal, signals };
   return { handlers, ...settings, ...shutdown, onError, context: captureContext() };
 }
 
@@ -3188,6 +3205,11 @@ const PROGRESS_INTERVAL = 0.1; // between a job's progress frames
 const HANDLER_FD = "WORKMANAGER_HANDLER_FD";
 const SOCKET_TAKEN = Symbol.for("workmanager.socketTaken"); // marks the process, for every copy of this module
 
+/** Reports whether a worker started this process. */
+function isHandlerProcess() {
+  return SOCKET_TAKEN in process || Boolean(process.env[HANDLER_FD]);
+}
+
 /** Returns the socket to the worker that started this process, if any. Node.js has set close-on-exec at its start. */
 function takeHandlerSocket() {
   if (SOCKET_TAKEN in process) {
@@ -3434,7 +3456,7 @@ export class Client {
    */
   constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
     rejectUnknown(unknown);
-    retryFor = optionSeconds("retryFor", retryFor);
+    retryFor = optionSeconds("retryFor", retryFor, { fallback: Number.isNaN(retryFor) ? Infinity : 30, warn });
     nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
     const urls = [nodes].flat().flatMap(splitNodes);
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
@@ -3493,7 +3515,7 @@ export class Client {
    */
   async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
     rejectUnknown(unknown);
-    timeout = optionSeconds("timeout", timeout);
+    timeout = optionSeconds("timeout", timeout, { fallback: Infinity, warn: this.#transport.warn, isSent: true });
 
     const deadline = now() + timeout;
     let warnAt = now() + SLOW_WAIT;
@@ -3790,7 +3812,7 @@ export class Client {
    */
   /** @param {any[]} args */
   async work(...args) {
-    const config = workerConfig(args);
+    const config = workerConfig(args, { warn: this.#transport.warn, holdsLeases: !isHandlerProcess() });
     const socket = takeHandlerSocket();
     if (socket) await new HandlerProcess(socket, config, this.#transport.warn).run();
     else await new Worker(this.#transport, config).run();
@@ -4035,7 +4057,7 @@ export class FakeClient extends Client {
    * @type {Client<Kinds>["work"]}
    */
   work = async (/** @type {any[]} */ ...args) => {
-    const { handlers, onError } = workerConfig(args);
+    const { handlers, onError } = workerConfig(args, { warn: warnOnStderr, holdsLeases: false });
     for (const [kind, handler] of handlers) {
       this.#handlers.set(kind, handler);
       this.#onError.set(kind, onError);
@@ -4053,7 +4075,7 @@ export class FakeClient extends Client {
    * @type {Client["wait"]}
    */
   async wait(job, options = {}) {
-    optionSeconds("timeout", options.timeout ?? Infinity);
+    optionSeconds("timeout", options.timeout ?? Infinity, { fallback: Infinity, warn: warnOnStderr });
     options.signal?.throwIfAborted();
     const entry = this.#find(job);
     while (!entry.job.finished_at) {

@@ -8,7 +8,7 @@ import { isDue, jobPath, newKey, now, optionSeconds, segment, sleep } from "./en
 import { JobFailed, jobLabel, timeoutError, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
 import { FOLLOW_UP, takeFollowUp } from "./follow_ups.mjs";
-import { HandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
+import { HandlerProcess, isHandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
 import {
   filterParams,
   HeaderSource,
@@ -74,7 +74,7 @@ export class Client {
    */
   constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
     rejectUnknown(unknown);
-    retryFor = optionSeconds("retryFor", retryFor);
+    retryFor = optionSeconds("retryFor", retryFor, { fallback: Number.isNaN(retryFor) ? Infinity : 30, warn });
     nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
     const urls = [nodes].flat().flatMap(splitNodes);
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
@@ -133,7 +133,7 @@ export class Client {
    */
   async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
     rejectUnknown(unknown);
-    timeout = optionSeconds("timeout", timeout);
+    timeout = optionSeconds("timeout", timeout, { fallback: Infinity, warn: this.#transport.warn, isSent: true });
 
     const deadline = now() + timeout;
     let warnAt = now() + SLOW_WAIT;
@@ -430,7 +430,7 @@ export class Client {
    */
   /** @param {any[]} args */
   async work(...args) {
-    const config = workerConfig(args);
+    const config = workerConfig(args, { warn: this.#transport.warn, holdsLeases: !isHandlerProcess() });
     const socket = takeHandlerSocket();
     if (socket) await new HandlerProcess(socket, config, this.#transport.warn).run();
     else await new Worker(this.#transport, config).run();

@@ -44,8 +44,11 @@ export const TIMED_OUT = "timed out after"; // how the error of a timeout begins
  * @property {string} [stderr]
  */
 
-/** @param {any[]} args The arguments of work, in either form. */
-export function workerConfig(args) {
+/**
+ * @param {any[]} args The arguments of work, in either form.
+ * @param {{warn: (message: string) => void, holdsLeases: boolean}} client
+ */
+export function workerConfig(args, { warn, holdsLeases }) {
   const isSingle = typeof args[0] !== "object" || args[0] === null;
   if (isSingle) checkKind(args[0]);
   const handlers = handlerMap(isSingle ? { [args[0]]: args[1] } : args[0]);
@@ -61,10 +64,11 @@ export function workerConfig(args) {
     throw new RangeError(`concurrency must be an integer of at least 1, not ${inspect(concurrency)}`);
   }
   const defaultName = `${hostname().slice(0, 80)}-${process.pid}`.replace(/[^!-~]/g, "_");
-  const settings = { concurrency, lease: optionSeconds("lease", lease), name: name || defaultName };
+  const leaseSeconds = optionSeconds("lease", lease, { fallback: 30, warn, isSent: holdsLeases });
+  const settings = { concurrency, lease: leaseSeconds, name: name || defaultName };
   // In a handler, this has the worker's settings, as in earlier releases.
   for (const [kind, handler] of handlers) handlers.set(kind, handler.bind({ kind, handler, ...settings }));
-  const shutdown = { shutdownTimeout: optionSeconds("shutdownTimeout", shutdownTimeout), signal, signals };
+  const shutdown = { shutdownTimeout: optionSeconds("shutdownTimeout", shutdownTimeout, { fallback: 25, warn }), signal, signals };
   return { handlers, ...settings, ...shutdown, onError, context: captureContext() };
 }
 

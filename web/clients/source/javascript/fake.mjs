@@ -217,7 +217,7 @@ export class FakeClient extends Client {
    * @type {Client<Kinds>["work"]}
    */
   work = async (/** @type {any[]} */ ...args) => {
-    const { handlers, onError } = workerConfig(args);
+    const { handlers, onError } = workerConfig(args, { warn: warnOnStderr, holdsLeases: false });
     for (const [kind, handler] of handlers) {
       this.#handlers.set(kind, handler);
       this.#onError.set(kind, onError);
@@ -235,7 +235,7 @@ export class FakeClient extends Client {
    * @type {Client["wait"]}
    */
   async wait(job, options = {}) {
-    optionSeconds("timeout", options.timeout ?? Infinity);
+    optionSeconds("timeout", options.timeout ?? Infinity, { fallback: Infinity, warn: warnOnStderr });
     options.signal?.throwIfAborted();
     const entry = this.#find(job);
     while (!entry.job.finished_at) {

@@ -18,6 +18,11 @@ const PROGRESS_INTERVAL = 0.1; // between a job's progress frames
 const HANDLER_FD = "WORKMANAGER_HANDLER_FD";
 const SOCKET_TAKEN = Symbol.for("workmanager.socketTaken"); // marks the process, for every copy of this module
 
+/** Reports whether a worker started this process. */
+export function isHandlerProcess() {
+  return SOCKET_TAKEN in process || Boolean(process.env[HANDLER_FD]);
+}
+
 /** Returns the socket to the worker that started this process, if any. Node.js has set close-on-exec at its start. */
 export function takeHandlerSocket() {
   if (SOCKET_TAKEN in process) {

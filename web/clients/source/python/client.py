@@ -6,6 +6,7 @@ import contextlib
 import contextvars
 import itertools
 import math
+import numbers
 import os
 import re
 import sys
@@ -43,7 +44,7 @@ from .execution import (
     _WorkerConfig,
 )
 from .follow_ups import _FOLLOW_UP_HEADER, _take_follow_up
-from .handler_process import _HandlerProcess
+from .handler_process import _HandlerProcess, _is_handler_process
 from .models import Action, Duration, Filter, Job, Schedule, Submission, _HeadersFunction
 from .options import (
     _action_filter,
@@ -120,7 +121,7 @@ class Client:
             tls = _tls_context(ca_file, None if ca else os.environ.get("WORKMANAGER_CA_DATA"))
         token = _trim(os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token or "")
 
-        self._retry_for = _to_seconds(retry_for, "retry_for")
+        self._retry_for = _retry_seconds(retry_for)
         self._transport = _Transport(urls, tls, token, self._retry_for)
         self._urls = self._transport.urls  # for workmanager_django
         self._header_source = _HeaderSource(headers)
@@ -445,7 +446,7 @@ class Client:
         Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
         shutdown_timeout, lease and name have no effect, and a process may call work only once.
         """
-        timeouts = _worker_timeouts(shutdown_timeout, lease)
+        timeouts = _worker_timeouts(shutdown_timeout, lease, self._holds_leases())
         config = _WorkerConfig(_handlers(kind, handler), concurrency, *timeouts, name, stop, signals)
         self._work_with(config)
 
@@ -465,7 +466,7 @@ class Client:
 
         Cancelling the call cancels the running handlers and releases their jobs.
         """
-        timeouts = _worker_timeouts(shutdown_timeout, lease)
+        timeouts = _worker_timeouts(shutdown_timeout, lease, self._holds_leases())
         config = _WorkerConfig(_handlers(kind, handler), concurrency, *timeouts, name, stop, signals)
         await self._work_async_with(config)
 
@@ -594,6 +595,9 @@ class Client:
     def _read_output(self, job: Job) -> bytes:
         return self._request("GET", _job_path(job) + "/output")
 
+    def _holds_leases(self) -> bool:
+        return not _is_handler_process()
+
     def _work_with(self, config: _WorkerConfig) -> None:
         worker = self._new_worker(config, _ThreadRunner)
         with _signals.deliver_to(worker) if config.signals else contextlib.nullcontext():
@@ -651,11 +655,18 @@ class Client:
 _SUBMIT_ARGUMENTS = frozenset(("kind", "data", *(Client.submit.__kwdefaults__ or ())))
 
 
-def _worker_timeouts(shutdown_timeout: Duration | None, lease: Duration | None) -> tuple[float, float]:
+def _retry_seconds(retry_for: object) -> float:
+    """Return retry_for in seconds. NaN means no limit, and a handler process may send no request at all."""
+    if isinstance(retry_for, numbers.Real):
+        return _to_seconds(retry_for, "retry_for", math.inf)
+    return _to_seconds(retry_for, "retry_for", 30 if _is_handler_process() else None)
+
+
+def _worker_timeouts(shutdown_timeout: object, lease: object, holds_leases: bool) -> tuple[float, float]:
     """Return both in seconds. Release 0.14.0 accepted None for either in a handler process and in FakeClient."""
     return (
-        math.inf if shutdown_timeout is None else _to_seconds(shutdown_timeout, "shutdown_timeout"),
-        30 if lease is None else _to_seconds(lease, "lease"),
+        math.inf if shutdown_timeout is None else _to_seconds(shutdown_timeout, "shutdown_timeout", 25),
+        30 if lease is None else _to_seconds(lease, "lease", None if holds_leases else 30),
     )
 
 

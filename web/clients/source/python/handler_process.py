@@ -51,6 +51,10 @@ _CallQueue = SimpleQueue[Union[tuple[int, _Call], None]]  # calls with their seq
 _handler_socket: socket.socket | None = None
 
 
+def _is_handler_process() -> bool:
+    return _handler_socket is not None or bool(os.environ.get(_HANDLER_FD))
+
+
 def _claim_handler_socket() -> bool:
     """Report whether a worker started this process. Later children inherit neither its socket nor its variable."""
     global _handler_socket
