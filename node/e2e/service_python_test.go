@@ -14,20 +14,25 @@ import (
 // TestClients_python runs the tests of gathered submits, headers, contexts, logging, asyncio, signals, forks and FakeClient.
 func TestClients_python(t *testing.T) {
 	tier.Long(t)
-	runPythonTests(t, "client_test.py")
+	runPythonTests(t, "python3", "client_test.py")
 }
 
 // TestClients_pythonAsync runs the tests of the awaitable calls, values, exception groups and durations.
 func TestClients_pythonAsync(t *testing.T) {
 	tier.Long(t)
-	runPythonTests(t, "client_async.py")
+	runPythonTests(t, "python3", "client_async.py")
 }
 
-func runPythonTests(t *testing.T, script string) {
+func TestClients_cancelledWorkAsyncReleasesItsJobs(t *testing.T) {
+	tier.Long(t)
+	runPythonTests(t, needTool(t, "WORKMANAGER_E2E_FASTAPI"), "client_cancel.py")
+}
+
+func runPythonTests(t *testing.T, python, script string) {
 	t.Parallel()
-	harness.Need(t, false, "python3")
+	harness.Need(t, false, python)
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
-	cmd := exec.CommandContext(t.Context(), "python3", "-B", "testdata/clients/"+script)
+	cmd := exec.CommandContext(t.Context(), python, "-B", "testdata/clients/"+script)
 	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+n.URL(""), "PYTHONPATH=../../web/clients")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -8,6 +8,7 @@ import inspect
 import itertools
 import math
 import queue
+import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine
@@ -51,6 +52,33 @@ def _same_arguments(
         return function
 
     return decorate
+
+
+async def _wait_or_abort(
+    future: asyncio.Future[Any], abort: Callable[[], None], timeout: float
+) -> asyncio.CancelledError | None:
+    """Wait for a future. At a cancellation, call abort and wait up to timeout seconds more, despite further ones.
+
+    Return the last cancellation, which the caller must raise. A scope of anyio would swallow its own, earlier one.
+    """
+    import asyncio
+
+    try:
+        await asyncio.wait([future])
+        return None
+    except asyncio.CancelledError as error:
+        cancellation = error
+
+    abort()
+    deadline = time.monotonic() + timeout
+    anyio = sys.modules.get("anyio")  # unless shielded, it cancels in a busy loop until the task has ended
+    with anyio.CancelScope(shield=True) if anyio else contextlib.nullcontext():
+        while not future.done() and (left := deadline - time.monotonic()) > 0:
+            try:
+                await asyncio.wait([future], timeout=left)
+            except asyncio.CancelledError as error:
+                cancellation = error
+    return cancellation
 
 
 class _AwaitedCall:

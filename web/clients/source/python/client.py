@@ -17,7 +17,7 @@ from datetime import datetime, tzinfo
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Union, cast, overload
 
-from .awaiting import _Pools, _same_arguments
+from .awaiting import _Pools, _same_arguments, _wait_or_abort
 from .batching import _MAX_GATHERED_INPUT, _SubmitCall, _Submitter
 from .bulk import _BulkSubmit
 from .encoding import (
@@ -80,6 +80,7 @@ if TYPE_CHECKING:
 # Times are in seconds.
 _POLL = 5.0  # the long poll for a job's end or the feed
 _ACTION_POLL = 0.25  # between requests for the progress of an action
+_ABORT_TIMEOUT = 30.0  # for a cancelled work_async; it exceeds the sum of the waits in _Worker._shut_down
 
 _DELAYED_STATES = ("retrying", "snoozed", "scheduled")
 _WAITING_STATES = (*_DELAYED_STATES, "held")  # of queued jobs; only filters have them
@@ -464,7 +465,8 @@ class Client:
     ) -> None:
         """Like work, but run all handlers on the caller's event loop, which they should not block.
 
-        Cancelling the call cancels the running handlers and releases their jobs.
+        Cancelling the call cancels the running handlers and releases their jobs. That takes at most 30 s,
+        and further cancellations do not interrupt it.
         """
         timeouts = _worker_timeouts(shutdown_timeout, lease, self._holds_leases())
         config = _WorkerConfig(_handlers(kind, handler), concurrency, *timeouts, name, stop, signals)
@@ -609,15 +611,17 @@ class Client:
         worker = self._new_worker(config, partial(_LoopRunner, asyncio.get_running_loop(), contextvars.copy_context()))
         with _signals.deliver_to(worker) if config.signals else contextlib.nullcontext():
             finished = asyncio.wrap_future(_call_in_thread(worker.run))
-            try:
-                await asyncio.shield(finished)
-            except asyncio.CancelledError:
-                worker.is_aborted = True
-                try:
-                    await finished
-                except Error as error:
-                    log.warning("%s", error)
-                raise
+            cancellation = await _wait_or_abort(finished, partial(setattr, worker, "is_aborted", True), _ABORT_TIMEOUT)
+        if not cancellation:
+            return finished.result()
+
+        try:
+            finished.result()
+        except asyncio.InvalidStateError:
+            log.warning("the worker has not stopped within %g s; its jobs will run again", _ABORT_TIMEOUT)
+        except Error as error:
+            log.warning("%s", error)
+        raise cancellation
 
     def _new_worker(self, config: _WorkerConfig, new_runner: _NewRunner) -> _Worker | _HandlerProcess:
         if _is_multiprocessing_import():

@@ -13,12 +13,14 @@ from datetime import datetime, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, cast
 
+from .awaiting import _wait_or_abort
 from .batching import _SubmitCall
 from .client import _DELAYED_STATES, _WAITING_STATES, Client
 from .encoding import _new_key, _parse_delay, _to_seconds
 from .errors import _ERROR_GAP, _MIN_LONG_ERROR, Error, Snooze, _invalid, _truncate
 from .execution import (
     _MAX_RETRY_DELAY,
+    _UNWIND_TIMEOUT,
     Attempt,
     Handler,
     _Call,
@@ -397,13 +399,11 @@ class FakeClient(Client):
     async def _run_async(self, call: _Call) -> None:
         import asyncio
 
-        try:
-            outcome = await asyncio.shield(call.run())  # run would take our cancellation for the handler's failure
-        except asyncio.CancelledError:
-            call.cancel()
+        task = asyncio.create_task(call.run())  # run would take our cancellation for the handler's failure
+        if cancellation := await _wait_or_abort(task, call.cancel, _UNWIND_TIMEOUT):
             self._finish(call, Snooze())
-            raise
-        self._finish(call, outcome)
+            raise cancellation
+        self._finish(call, task.result())
 
     async def _run_in_pool(self, function: Callable[[], _Result]) -> _Result:
         return function()  # so that submitted has the order of the calls
