@@ -31,6 +31,17 @@ usage_error() {
 	exit 2
 }
 
+# quote WORD prints a word as a shell would read it, for a command that the user may paste.
+quote() {
+	case $1 in
+	*[!A-Za-z0-9_./:@%+,=-]*) say "'$(escape_quotes "$1")'" ;;
+	*) say "$1" ;;
+	esac
+}
+
+# escape_quotes TEXT prints text for use between single quotes.
+escape_quotes() { say "$1" | sed "s/'/'\\\\''/g"; }
+
 # parse_flags ARGS... calls the script's set_flag FLAG [VALUE] for each flag. The script lists its
 # flags in $switches and $value_flags.
 #
@@ -260,8 +271,11 @@ denial_advice() {
 login_advice() {
 	login_profile=$(configured source_profile) # 'aws login' refuses a profile that assumes a role
 	[ -n "$login_profile" ] || login_profile=${AWS_PROFILE:-${AWS_DEFAULT_PROFILE:-}}
-	say "The AWS login has expired, or is for another region. Run this, and try again: aws login --region $region${login_profile:+ --profile \"$login_profile\"}"
+	say "The AWS login has expired, or is for another region. Run this, and try again: aws login --region $region${login_profile:+ --profile $(quote "$login_profile")}"
 }
+
+# image_advice ARCH explains how to replace a pinned image.
+image_advice() { say "To pin the newest image, delete the line image_$1 from $state/settings and run setup again."; }
 
 # explain prints advice for the error of the last call, which it may overwrite.
 explain() {
@@ -280,6 +294,7 @@ explain() {
 	InsufficientInstanceCapacity | Unsupported)
 		say "AWS has no capacity for this type in that zone: try again later, or with another --node-type." ;;
 	InvalidNetworkInterface.InUse) say "An instance still holds the node's network interface: try again when it has terminated." ;;
+	InvalidAMIID.NotFound | InvalidAMIID.Unavailable) [ -z "${node_image:-}" ] || image_advice "$node_arch" ;;
 	RequestLimitExceeded | Throttling) say "AWS is throttling requests: try again in a minute." ;;
 	InvalidParameterCombination) ! grep -q 'instance type is not eligible for Free Tier' "$tmp/err" || free_plan_advice ;;
 	PendingVerification) say "$unverified Run setup again after AWS's email, or ask AWS Support if none arrives." ;;

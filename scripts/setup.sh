@@ -6,6 +6,7 @@
 # step is idempotent, so the script can be interrupted and run again.
 # scripts/teardown.sh deletes the deployment.
 set -eu
+unset CDPATH
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=scripts/lib.sh
 . "$here/lib.sh"
@@ -122,8 +123,8 @@ failed() {
 			close_quietly
 			note 'existing resources:'
 			{ inventory || say 'some cannot be listed'; } | sed "s/^/$program:   /" || true
-			note "to resume:     scripts/setup.sh --state $state"
-			note "to tear down:  scripts/teardown.sh --state $state"
+			note "to resume:     scripts/setup.sh --state $(quote "$state")"
+			note "to tear down:  scripts/teardown.sh --state $(quote "$state")"
 		fi
 	} >&2
 	rm -rf "$tmp"

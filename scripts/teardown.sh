@@ -1,6 +1,7 @@
 #!/bin/sh
 # usage: scripts/teardown.sh [flags]      deletes what scripts/setup.sh created, and checks that nothing is left
 set -eu
+unset CDPATH
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=scripts/lib.sh
 . "$here/lib.sh"
@@ -123,7 +124,7 @@ finish() {
 # failed ends; what can be gone on with is trouble's.
 failed() {
 	trouble "$1"
-	note "to resume: scripts/teardown.sh --cluster $cluster --region $region --state $state"
+	note "to resume: scripts/teardown.sh --cluster $cluster --region $region --state $(quote "$state")"
 	exit 1
 }
 

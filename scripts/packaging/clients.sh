@@ -1,6 +1,7 @@
 #!/bin/sh
 # usage: scripts/packaging/clients.sh FOLDER vX.Y.Z      writes the Python wheel and the npm tarball to FOLDER
 set -eu
+unset CDPATH
 out=$(cd "$1" && pwd) version=${2#v}
 root=$(cd "$(dirname "$0")/../.." && pwd)
 work=$(mktemp -d)

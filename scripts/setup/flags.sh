@@ -160,7 +160,7 @@ settle_flags() {
 		;;
 	0.0.0.0/32) usage_error "--ssh-cidr $ssh_cidr: expected this machine's public address" ;;
 	*/32) plain_cidr "$ssh_cidr" || usage_error "--ssh-cidr $ssh_cidr: expected one address, such as 203.0.113.7/32" ;;
-	*) usage_error "--ssh-cidr $ssh_cidr: expected one address, such as 203.0.113.7/32; port 22 is never opened to a range" ;;
+	*) usage_error "--ssh-cidr $ssh_cidr: expected one address, such as 203.0.113.7/32; port 22 is never opened to a range. If ssh leaves from a pool of addresses, pass one of them: when it cannot connect, setup prints a rule for you to add" ;;
 	esac
 	operator=${ssh_cidr:-$own/32}
 	# A dry run without an address still shows the plan, with this as a warning.

@@ -7,9 +7,12 @@ pin_images() {
 	[ -n "$(saved image_amd64)$(saved image_arm64)" ] || save debian 13
 	debian=$(saved debian)
 	debian=${debian:-12}
-	for arch in $node_arch $worker_arch; do
+	for arch in $node_arch $(words_not_in "$node_arch" "$worker_arch"); do
 		[ -z "$ami" ] || [ "$arch" = "$node_arch" ] || continue
-		[ -z "$(saved "image_$arch")" ] || continue
+		if [ -n "$(saved "image_$arch")" ]; then
+			warn_if_image_gone "$arch"
+			continue
+		fi
 		their=x86_64
 		[ "$arch" = amd64 ] || their=arm64
 		call ec2 describe-images --owners "$images" --filters "Name=name,Values=debian-$debian-$arch-2*" "Name=architecture,Values=$their" \
@@ -28,6 +31,14 @@ pin_images() {
 	worker_image=${ami:-$worker_image}
 	found "nodes: Debian $debian, $node_image ($node_arch); workers: ${ami:-Debian $debian, $worker_image} ($worker_arch)"
 	[ -z "$new" ] || create_group node --dry-run >/dev/null || check_dry_run ec2:CreateSecurityGroup
+}
+
+# warn_if_image_gone ARCH checks a pinned image. It does not fail, since running nodes need none.
+warn_if_image_gone() {
+	image=$(saved "image_$1" | cut -d ' ' -f 1)
+	listed=$(call ec2 describe-images --image-ids "$image" --query 'Images[].ImageId') || listed=$(code | grep . || say error)
+	: >"$tmp/err"
+	case $listed in '' | InvalidAMIID.*) note "warning: image $image is gone, so no instance can launch from it. $(image_advice "$1")" ;; esac
 }
 
 # find_key_pair sets $key_pair to the name of the deployment's key pair, if it exists.

@@ -12,7 +12,7 @@ remote() {
 	shift
 	# shellcheck disable=SC2029 # on this side, as meant
 	ssh -i "$state/ssh_key" -o BatchMode=yes -o IdentitiesOnly=yes -o ConnectTimeout=10 -o ServerAliveInterval=5 \
-		-o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=$state/known_hosts" -o "HostKeyAlias=$(node_field "$to" id)" \
+		-o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=\"$state/known_hosts\"" -o "HostKeyAlias=$(node_field "$to" id)" \
 		"$ssh_user@$(node_field "$to" public_ip)" "$@"
 }
 
@@ -55,12 +55,19 @@ survey() {
 		fi
 
 		tries_left=$((tries_left - 1))
-		[ "$tries_left" -gt 0 ] || failed "cannot connect to node $1 by ssh; if $operator is not this machine's public address, pass --ssh-cidr"
+		[ "$tries_left" -gt 0 ] || failed "cannot connect to node $1 by ssh; if $operator is not this machine's public address, pass --ssh-cidr. $(pool_advice)"
 
 		ssh_error=$(tr -d '\r' <"$tmp/err" | sed '/^$/d' | tail -n 1)
 		wait_for "ssh on node $1, from $operator${ssh_error:+; last error: $ssh_error}"
 	done
 	: >"$tmp/err"
+}
+
+# pool_advice explains how to admit a range to port 22. Setup leaves a rule with another description alone.
+pool_advice() {
+	say "If ssh leaves from a pool of addresses, also allow their RANGE yourself until setup has ended:" \
+		"aws ec2 authorize-security-group-ingress --region $region --group-id $node_group" \
+		"--ip-permissions 'IpProtocol=tcp,FromPort=22,ToPort=22,IpRanges=[{CidrIp=RANGE,Description=ssh}]'"
 }
 
 has() { grep -qxF "$2" "$tmp/survey.$1"; }
@@ -86,7 +93,7 @@ pack() {
 upload() {
 	remote "$1" 'umask 077 && rm -rf wm-delivery && mkdir wm-delivery' </dev/null 2>"$tmp/err" || failed "cannot create the upload folder on node $1"
 	scp -q -i "$state/ssh_key" -o BatchMode=yes -o IdentitiesOnly=yes -o ConnectTimeout=10 \
-		-o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=$state/known_hosts" -o "HostKeyAlias=$(node_field "$1" id)" \
+		-o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=\"$state/known_hosts\"" -o "HostKeyAlias=$(node_field "$1" id)" \
 		"$tmp/upload"/* "$ssh_user@$(node_field "$1" public_ip):wm-delivery/" 2>"$tmp/err" || failed "cannot upload the files to node $1"
 }
 
@@ -128,7 +135,7 @@ deliver_keys() {
 	for node in a b; do survey "$node"; done
 	for node in a b; do adopt_revocations "$node"; done
 	for node in a b; do send_keys "$node"; done
-	is_live operator || failed "the keys are installed, but the operator's token was revoked, and setup needs one. Create it with: $program_here token create --keys $state/keys --role operator --name operator >$state/keys/operator.token"
+	is_live operator || failed "the keys are installed, but the operator's token was revoked, and setup needs one. Create it with: $(quote "$program_here") token create --keys $(quote "$state/keys") --role operator --name operator >$(quote "$state/keys/operator.token")"
 	write_env operator
 	stale_client='' changed_client=''
 	if is_live client; then
@@ -186,7 +193,7 @@ send_keys() {
 write_env() {
 	urls=https://$(node_field a public_ip):$api,https://$(node_field b public_ip):$api
 	printf "# set -a; . '%s/%s.env'; set +a\nWORKMANAGER_NODE=%s\nWORKMANAGER_CA='%s/keys/ca.crt'\nWORKMANAGER_TOKEN=%s\nWORKMANAGER_CA_DATA=%s\n" \
-		"$state" "$1" "$urls" "$state" "$(token_of "$1")" \
+		"$(escape_quotes "$state")" "$1" "$urls" "$(escape_quotes "$state")" "$(token_of "$1")" \
 		"$(sed '/^-----/d' "$state/keys/ca.crt" | tr -d '\n')" >"$tmp/env"
 	cmp -s "$tmp/env" "$state/$1.env" && return
 	if [ "$1" = client ] && { [ -f "$state/client.env" ] || [ -n "$lost" ]; }; then

@@ -47,6 +47,19 @@ surplus() {
 	}'
 }
 
+# show_budget prints whose prices the budget counts. The listed ones are wrong outside us-east-1.
+show_budget() {
+	[ -n "$budget" ] && [ "$region" != us-east-1 ] || return 0
+	listed_types=$(words_not_in "$(say "$given_prices" | tr ',=' '  ')" "$types")
+	if [ -z "$listed_types" ]; then
+		say "Budget        \$$budget a day, at the prices of --set prices=$given_prices"
+		return
+	fi
+
+	say "Budget        \$$budget a day, at the prices of us-east-1 for $(list_of "${listed_types% }"), so you may pay more."
+	say "              Pass the hourly prices of $region: --set prices=${given_prices:+$given_prices,}$(say "$listed_types" | sed 's/ /=DOLLARS,/g; s/,$//')"
+}
+
 # not_changed lists the existing nodes that differ from --node-type or --instance-profile, or are
 # smaller than --volume-gib, and explains how to replace them.
 not_changed() {
@@ -124,6 +137,7 @@ show_plan() {
 	sed '1s/^/Quota         /; 1!s/^/              /' "$tmp/quota"
 	say "Cost          $(money)"
 	{ idle_cost && surplus; } | sed 's/^/              /'
+	show_budget
 	[ -z "$smoke_worker" ] || say "Tests         that one worker boots, computes and terminates: about 5 minutes and $(smoke_cost); --no-smoke-worker skips it"
 	show_rules
 	[ -z "$key_pair" ] || is_own_key_pair || say "Removes       key pair $key_pair, and creates another: its private key is not in $state"
@@ -158,7 +172,7 @@ done_in() {
 	[ -z "$changed_client" ] || say "  Clients    client.env has changed: give the new file to your clients, and to workers outside the fleet"
 	[ "$operator_pause" != queue ] || say "  Paused     the queue stays paused, as an operator asked; 'workmanager queue resume' resumes it"
 	say "  Dashboard  https://$(node_field a public_ip):$api/  https://$(node_field b public_ip):$api/"
-	[ -n "$allow" ] || say "             (closed to all clients; open it with scripts/setup.sh --state $state --allow-cidr A.B.C.D/32)"
+	[ -n "$allow" ] || say "             (closed to all clients; open it with scripts/setup.sh --state $(quote "$state") --allow-cidr A.B.C.D/32)"
 	for node in a b; do
 		[ -n "$(saved "lasting_$node")" ] || say "             (node $node has no lasting address: a stop or a replacement changes it)"
 	done
@@ -172,11 +186,11 @@ done_in() {
 		say "  Token      in $state/operator.env (0600); $state/client.env is stale"
 	else
 		say "  Token      in $state/client.env (0600); for the fleet: $state/operator.env"
-		say "  Try        set -a; . $state/client.env; set +a; $program_here enqueue README.md -n 1000000 --wait"
+		say "  Try        set -a; . $(quote "$state/client.env"); set +a; $(quote "$program_here") enqueue README.md -n 1000000 --wait"
 	fi
 	[ -z "$other_profiles" ] || say "  Policy     the role of $other_profiles needs $state/policy.json; only --smoke-worker tests that"
 	say "  Backups    daily on each node in /var/backups/workmanager, seven kept"
 	say "  Running    $(money)"
 	idle_cost | sed 's/^/             /'
-	say "  Stop paying:  scripts/teardown.sh --state $state"
+	say "  Stop paying:  scripts/teardown.sh --state $(quote "$state")"
 }

@@ -55,7 +55,7 @@ check_ssh_key() {
 		fi
 		note "$state lacks the ssh key of node $node ($id): ssh_key and ssh_key.pub. Nothing was changed"
 		note "hint: get the state folder from the owner of deployment $cluster, and pass it as --state"
-		note "if it is lost, this deletes the deployment with all its jobs: scripts/teardown.sh --cluster $cluster --region $region --state $state"
+		note "if it is lost, this deletes the deployment with all its jobs: scripts/teardown.sh --cluster $cluster --region $region --state $(quote "$state")"
 		exit 1
 	done
 }

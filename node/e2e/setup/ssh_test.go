@@ -20,7 +20,7 @@ func TestDeploy_onlyAnUnusableKeyEndsTheWaitForSSH(t *testing.T) {
 here=../../../scripts
 . $here/lib.sh
 . $here/setup/nodes.sh
-state=/state tmp=$TMPDIR operator=203.0.113.7/32 pause=0 patience=3 attempt=0
+state=/state tmp=$TMPDIR operator=203.0.113.7/32 node_group=sg-1 pause=0 patience=3 attempt=0
 printf '%s\r\n' "$@" >"$tmp/errors"
 failed() { say "$1"; exit 1; }
 remote() {
@@ -70,4 +70,22 @@ func TestDeploy_sshOffersOnlyTheDeploymentsKey(t *testing.T) {
 			}
 		}
 	}
+}
+
+// ssh splits the value of UserKnownHostsFile at blanks.
+func TestDeploy_sshKeepsHostKeysInAStateFolderWithASpace(t *testing.T) {
+	t.Parallel()
+	harness.Need(t, false, "ssh")
+
+	// With -G, ssh prints its options and does not connect.
+	const script = `set -eu
+. ../../../scripts/setup/nodes.sh
+ssh_user=admin
+node_field() { echo localhost; }
+ssh() { command ssh -F /dev/null -G "$@"; }
+remote a`
+	const state = "/my  state" // ssh prints a list with single spaces
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "state=" + state}
+	wantRun(t, runCommand(t, cmd), 0, "userknownhostsfile "+state+"/known_hosts\n")
 }
