@@ -399,9 +399,20 @@ inventory() {
 	list security-group ec2 describe-security-groups --filters "$(ours)" --query 'SecurityGroups[].[GroupId,GroupName]' || return 1
 	list key-pair ec2 describe-key-pairs --filters "$(ours)" --query 'KeyPairs[].[KeyName]' || return 1
 	own_role || return 0
-	profile_of || return 1
+	profile_of || excuse_iam instance-profile GetInstanceProfile || return 1
 	[ -z "$profile" ] || say "instance-profile $profile"
-	list role iam get-role --role-name "wm-$cluster-node" --query Role.RoleName || [ "$(code)" = NoSuchEntity ]
+	list role iam get-role --role-name "wm-$cluster-node" --query Role.RoleName || excuse_iam role GetRole
+}
+
+# excuse_iam KIND ACTION prints a line in place of a resource that the last call could not read.
+# IAM's resources are free, so only an expired login may keep teardown from the instances.
+excuse_iam() {
+	case $(code) in
+	LoginFailed) return 1 ;;
+	NoSuchEntity) ;;
+	*) say "$1 wm-$cluster-node unknown: iam:$2 failed ($(code | grep . || say 'no response'))" ;;
+	esac
+	: >"$tmp/err"
 }
 
 list_interfaces() {

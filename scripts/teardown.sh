@@ -22,7 +22,7 @@ the deployment. ALL JOBS AND RESULTS ARE DELETED: fetch a backup first if you ne
   --yes              do not ask for confirmation
 
 Lists the remaining resources, or prints "0 left". Safe to repeat, and to run on a partial deployment.
-Exit codes: 0 nothing is left, 1 resources remain, 2 usage.
+Exit codes: 0 nothing is left, 1 resources remain or cannot be read, 2 usage.
 USAGE
 }
 
@@ -50,8 +50,8 @@ main() {
 
 	step='listing resources'
 	inventory >"$tmp/all" || failed 'cannot list the resources; nothing was deleted'
+	[ "$(count_seen)" != 0 ] || [ -n "$was$given_region" ] || exit_not_found # the deployment may be in another region than the default
 	if [ ! -s "$tmp/all" ]; then
-		[ -n "$was$given_region" ] || exit_not_found # the deployment may be in another region than the default
 		forget
 		say "0 left of $cluster in $region, account $account."
 		exit 0
@@ -363,24 +363,35 @@ gone() {
 delete_role() {
 	own_role || return 0
 	name=wm-$cluster-node
-	profile_of || trouble 'cannot get the instance profile'
+	profile_of || {
+		trouble 'cannot get the instance profile, so it and the role are not deleted'
+		return 0
+	}
 	[ -z "$profile_role" ] || gone iam remove-role-from-instance-profile --instance-profile-name "$name" --role-name "$profile_role"
 	[ -z "$profile" ] || gone iam delete-instance-profile --instance-profile-name "$name"
 	gone iam delete-role-policy --role-name "$name" --policy-name workers
 	gone iam delete-role --role-name "$name"
 }
 
+# count_seen prints the number of resources in $tmp/all, without those that could not be read.
+count_seen() { grep -cv ' unknown: ' "$tmp/all" || true; }
+
 count() {
 	inventory >"$tmp/all" || failed 'cannot list the remaining resources'
-	left=$(wc -l <"$tmp/all" | tr -d ' ')
-	if [ "$left" = 0 ]; then
+	if [ ! -s "$tmp/all" ]; then
 		forget
 		say "0 left of $cluster in $region, account $account."
 		return 0
 	fi
-	say "$left left of $cluster in $region:"
+
+	left=$(count_seen)
+	if [ "$left" = 0 ]; then
+		say "Nothing visible is left of $cluster in $region, account $account. Ask its administrator to check these:"
+	else
+		say "$left left of $cluster in $region:"
+	fi
 	sed 's/^/  /' "$tmp/all"
-	note "to retry: scripts/teardown.sh --cluster $cluster --region $region --state $state"
+	note "to retry: scripts/teardown.sh --cluster $cluster --region $region --state $(quote "$state")"
 	exit 1
 }
 

@@ -4,6 +4,7 @@ package setup
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -82,7 +83,7 @@ type awsProxy struct {
 
 	mu      sync.Mutex // guards the rest
 	calls   []awsCall
-	refused map[string]string // action: code
+	refused map[string]string // action: code, or "code: message"
 	group   int               // process group of the running script
 	countTo int               // writes left until the script is killed; 0 means never
 	cut     string
@@ -126,13 +127,15 @@ func (p *awsProxy) serve(w http.ResponseWriter, r *http.Request) {
 	var status int
 	switch {
 	case code != "":
+		code, message, _ := strings.Cut(code, ": ")
+		message = cmp.Or(message, "refused by the test")
 		status = http.StatusForbidden
-		answer = fmt.Appendf(nil, `<?xml version="1.0"?><ErrorResponse><Error><Code>%s</Code><Message>refused by the test</Message></Error></ErrorResponse>`, code)
+		answer = fmt.Appendf(nil, `<?xml version="1.0"?><ErrorResponse><Error><Code>%s</Code><Message>%s</Message></Error></ErrorResponse>`, code, message)
 		if strings.Contains(c.authorization, "/ec2/") {
-			answer = fmt.Appendf(nil, `<?xml version="1.0"?><Response><Errors><Error><Code>%s</Code><Message>refused by the test</Message></Error></Errors></Response>`, code)
+			answer = fmt.Appendf(nil, `<?xml version="1.0"?><Response><Errors><Error><Code>%s</Code><Message>%s</Message></Error></Errors></Response>`, code, message)
 		}
 		if r.Header.Get("X-Amz-Target") != "" {
-			answer = fmt.Appendf(nil, `{"__type":%q,"Message":"refused by the test"}`, code)
+			answer = fmt.Appendf(nil, `{"__type":%q,"Message":%q}`, code, message)
 		}
 	default:
 		req, err := http.NewRequest(r.Method, "http://"+p.aws+r.URL.RequestURI(), bytes.NewReader(body))
