@@ -1,6 +1,9 @@
 # shellcheck shell=sh disable=SC2034,SC2154
 # The part of setup.sh that builds or copies the binaries.
 
+# The oldest Go that should build the nodes. For go.mod, an older Go fetches 1.26.0, which lacks fixes in crypto/tls.
+patched_go=go1.26.8
+
 # check_binaries fails if prepare_binaries lacks Go or a file. A dry run only warns.
 check_binaries() {
 	problem=''
@@ -21,6 +24,7 @@ check_binaries() {
 prepare_binaries() {
 	mkdir -p "$state/bin"
 	program_here=$state/bin/workmanager
+	[ -n "$binaries" ] || choose_go
 	for arch in $node_arch $worker_arch; do
 		name=workmanager-linux-$arch
 		if [ -n "$binaries" ]; then
@@ -39,6 +43,26 @@ take() {
 	cp "$1" "$state/bin/$2.new" || failed "cannot copy $1"
 	chmod 755 "$state/bin/$2.new"
 	mv "$state/bin/$2.new" "$state/bin/$2"
+}
+
+# choose_go makes an older Go switch to $patched_go, or warns that it cannot.
+choose_go() {
+	go_version=$(cd / && go env GOVERSION) || go_version='' # inside the module, Go would first fetch 1.26.0
+	go_rank=$(rank_go "$go_version")
+	[ "${go_rank:-0}" -lt "$(rank_go "$patched_go")" ] || return 0
+
+	toolchain=$(go env GOTOOLCHAIN) || toolchain=''
+	if [ -n "$go_rank" ] && [ "${toolchain##*+}" = auto ] && (cd / && GOTOOLCHAIN=$patched_go go env GOVERSION >/dev/null); then
+		export GOTOOLCHAIN="$patched_go+auto" # go.mod may come to need a newer one
+		return
+	fi
+	note "warning: cannot switch from ${go_version:-an unknown Go} to $patched_go with GOTOOLCHAIN=$toolchain, so the nodes may lack security fixes: install $patched_go or later, and run setup again"
+}
+
+# rank_go VERSION prints a number that orders versions, or nothing for an unknown form.
+# Versions such as go1.27rc1 and "devel go1.27-9f3a1c2" rank as go1.27.0.
+rank_go() {
+	say "$1" | sed -n 's/^\(devel \)\{0,1\}go\([0-9][0-9.]*\).*/\2/p' | awk -F . '{ printf "%d%03d%03d\n", $1, $2, $3 }'
 }
 
 # build FILE ARCH builds this checkout for Linux, or without ARCH for this machine.
