@@ -23,6 +23,17 @@ func TestClients_pydanticModelsHaveFixedForms(t *testing.T) {
 		python, "-B", harness.RepoPath("node/e2e/testdata/clients/client_models.py")).MustSucceed()
 }
 
+func TestClients_modelsArriveEqualOrTheLostFieldIsNamed(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	python := needTool(t, "WORKMANAGER_E2E_FASTAPI")
+
+	dir := t.TempDir()
+	harness.WriteText(t, filepath.Join(dir, "released.py"), releasedLibrary(t, lastRelease, ".py"))
+	harness.Launch(t, "fields", "env", "PYTHONPATH="+harness.RepoPath("web/clients")+":"+dir,
+		python, "-B", harness.RepoPath("node/e2e/testdata/clients/client_fields.py")).MustSucceed()
+}
+
 // typeErrorLine matches an error of mypy or pyright in calls.py, and captures its line number.
 var typeErrorLine = regexp.MustCompile(`calls\.py:(\d+)(?::|:\d+ -) error`)
 

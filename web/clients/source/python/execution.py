@@ -26,7 +26,7 @@ from .follow_ups import _allow_follow_ups
 from .models import Duration
 from .options import _DAY, _check_kind
 from .timer import _Timer
-from .values import _Content, _encode
+from .values import _Content, _encode, _is_encoding_result
 
 if TYPE_CHECKING:
     import asyncio  # slow to import, so each function that needs it imports it
@@ -466,7 +466,10 @@ def _classify(error: BaseException) -> tuple[dict[str, Any], str | None, bytes]:
 
 
 def _encode_result(result: object) -> _Outcome:
+    token = _is_encoding_result.set(True)
     try:
         return _encode(result)
     except Exception as error:  # a retry would repeat the handler's side effects
         return Permanent(f"the handler succeeded, but its result cannot be encoded: {_describe_with_cause(error)}")
+    finally:
+        _is_encoding_result.reset(token)

@@ -2,16 +2,27 @@
 
 from __future__ import annotations
 
+import contextlib
+import contextvars
 import dataclasses
 import enum
 import json
 import math
 import uuid
 from collections import deque
-from collections.abc import Iterator
-from datetime import date
-from functools import partial
+from collections.abc import Iterable, Iterator
+from datetime import date, datetime
+from functools import lru_cache, partial
 from typing import Any, NamedTuple
+
+from .errors import log
+
+# Values of these types contain nothing, and are never refused.
+_PLAIN_TYPES = frozenset((str, int, bool, type(None), uuid.UUID, date, datetime))
+
+# Refusing a result would fail a job whose work is done.
+_is_encoding_result = contextvars.ContextVar("workmanager.is_encoding_result", default=False)
+_field_warnings: set[tuple[type, str]] = set()  # those that were logged
 
 
 class _Content(NamedTuple):
@@ -65,6 +76,7 @@ def _dump_model(model: Any) -> object:
     try:
         if not hasattr(cls, "__pydantic_serializer__"):  # pydantic 1
             members = model.dict(by_alias=True)
+            _check_models(model)
             return members.get("__root__", members)
 
         dump = partial(cls.__pydantic_serializer__.to_python, model, by_alias=True, round_trip=True)
@@ -80,25 +92,145 @@ def _dump_model(model: Any) -> object:
             return part  # which the encoder refuses
         if isinstance(part, Iterator):
             raise TypeError(f"{cls.__name__} has an iterator, which can be read only once; use a list")
+
+    _check_models(model)  # after a dump, whose serializers may have reloaded a row
     return _sort_sets(dump(mode="json"), original)
 
 
+def _check_models(root: object) -> None:
+    """Refuse or log the fields that a handler would not get, of a model and of all models in it."""
+    stack, seen = [root], set()  # a serializer may hide a cycle
+    while stack:
+        value: Any = stack.pop()
+        cls: Any = type(value)
+        if cls in _PLAIN_TYPES or cls is float or id(value) in seen:
+            continue
+        seen.add(id(value))
+
+        names = _dumped_fields(cls)
+        if names is None:
+            stack += _members(value)
+            continue
+
+        # Unlike getattr, __dict__ does not make a row query its database.
+        fields = vars(value) if hasattr(value, "__dict__") else {name: getattr(value, name, None) for name in names}
+        stack += map(fields.get, names)
+        stack.append(getattr(value, "__pydantic_extra__", None))
+        if not fields.keys() >= names and not dataclasses.is_dataclass(cls):
+            _report_missing(cls, ", ".join(sorted(names - fields.keys())), fields.get("_sa_instance_state"))
+        if _one_way_fields(cls):
+            _read_back(value)
+
+
+@lru_cache(maxsize=1024)
+def _dumped_fields(cls: Any) -> frozenset[str] | None:
+    """Return the names of the fields that pydantic dumps for a class, or None if it is no model or dataclass."""
+    for attribute in "__pydantic_fields__", "model_fields", "__fields__", "__dataclass_fields__":
+        if isinstance(fields := getattr(cls, attribute, None), dict):
+            infos = {name: getattr(member, "field_info", member) for name, member in fields.items()}  # pydantic 1
+            return frozenset(name for name, info in infos.items() if getattr(info, "exclude", None) is not True)
+    return None
+
+
+def _report_missing(cls: type, names: str, row_state: object) -> None:
+    """Refuse to submit an expired row of SQLAlchemy. Log any other model's missing fields, which may be deliberate."""
+    if not getattr(row_state, "expired", False):
+        _warn_of_fields(cls, f"is sent without {names}; load or set each field first")
+    elif _is_encoding_result.get():
+        _warn_of_fields(cls, f"has expired, as after a commit, and is returned without {names}; refresh the row first")
+    else:
+        raise TypeError(f"{cls.__name__} has expired, as after a commit, and lacks {names}; send the row's ID")
+
+
+@lru_cache(maxsize=1024)
+def _one_way_fields(cls: Any) -> dict[tuple[type, str], str]:
+    """Return, by their warnings, the fields at any depth of a model that are not read from where they are dumped."""
+    found = {}
+    for node in _nested_values(getattr(cls, "__pydantic_core_schema__", None)):
+        if not isinstance(node, dict) or not isinstance(node.get("cls"), type) or node.get("root_model"):
+            continue
+
+        schema = node
+        while schema and schema.get("type") not in ("model-fields", "dataclass-args", "typed-dict"):
+            schema = schema.get("schema", {})
+        fields = schema.get("fields", {})
+        if isinstance(fields, list):  # of a dataclass
+            fields = {member["name"]: member for member in fields}
+
+        dumped = {name: member for name, member in fields.items() if not member.get("serialization_exclude")}
+        keys = [member.get("serialization_alias", name) for name, member in dumped.items()]
+        for (name, member), key in zip(dumped.items(), keys):
+            paths = _input_paths(name, member.get("validation_alias"), node.get("config", {}))
+            first_match = next((path for path in paths if path[0] in keys), None)
+            if first_match != [key] or keys.count(key) > 1:
+                problem = f"sends {name} as {key!r}, but does not read it back; give the field one alias for both"
+                found[node["cls"], problem] = name
+    return found
+
+
+def _input_paths(name: str, alias: Any, config: dict[str, Any]) -> list[list[Any]]:
+    """Return where pydantic looks for a field, in order. alias is a key, a path or a list of paths."""
+    if not alias or not config.get("validate_by_alias", True):
+        return [[name]]
+
+    path = [alias] if isinstance(alias, str) else alias
+    paths: list[Any] = path if isinstance(path[0], list) else [path]
+    return [*paths, [name]] if config.get("validate_by_name") or config.get("populate_by_name") else paths
+
+
+def _read_back(model: Any) -> None:
+    """Log the one-way fields that a model loses. It may lose none, given their defaults and its validators."""
+    cls: Any = type(model)
+    suspects = {warning: name for warning, name in _one_way_fields(cls).items() if warning not in _field_warnings}
+    if not suspects:
+        return
+
+    def values_of(name: str, source: object) -> list[object]:
+        dumped = cls.__pydantic_serializer__.to_python(source, by_alias=False, round_trip=True, warnings=False)
+        return [part[name] for part in _nested_values(dumped) if isinstance(part, dict) and name in part]
+
+    lost = []
+    with contextlib.suppress(Exception):  # the model may refuse its own form
+        text = cls.__pydantic_serializer__.to_json(model, by_alias=True, round_trip=True, warnings=False)
+        copy = cls.__pydantic_validator__.validate_json(text)
+        if copy == model:
+            return
+        lost = [warning for warning, name in suspects.items() if values_of(name, copy) != values_of(name, model)]
+
+    for warning in lost or suspects:
+        _warn_of_fields(*warning)
+
+
+def _warn_of_fields(cls: type, problem: str) -> None:
+    if (cls, problem) not in _field_warnings:
+        _field_warnings.add((cls, problem))
+        log.warning("%s %s", cls.__name__, problem)
+
+
 def _nested_values(value: object) -> Iterator[object]:
-    """Yield a value and all that it contains, including keys."""
+    """Yield a value and all that it contains, except those of _PLAIN_TYPES."""
     stack = [value]
     while stack:
         value = stack.pop()
-        yield value
-        if isinstance(value, enum.Enum):
-            stack.append(value.value)
-        elif isinstance(value, dict):
-            stack += [*value, *value.values()]
-        elif isinstance(value, (list, tuple, set, frozenset, deque)):
-            stack += value
+        if type(value) not in _PLAIN_TYPES:
+            yield value
+            stack += _members(value)
+
+
+def _members(value: object) -> Iterable[object]:
+    """Return what a collection or an Enum contains, including keys."""
+    if isinstance(value, enum.Enum):
+        return [value.value]
+    if isinstance(value, dict):
+        return [*value, *value.values()]
+    return value if isinstance(value, (list, tuple, set, frozenset, deque)) else ()
 
 
 def _sort_sets(dumped: Any, original: Any) -> object:
     """Sort the sets in pydantic's JSON form of a value. original is its Python form, which still has sets."""
+    if not isinstance(dumped, (dict, list)):
+        return dumped
+
     if isinstance(original, enum.Enum):
         original = original.value
 
