@@ -34,6 +34,19 @@ func TestClients_modelsArriveEqualOrTheLostFieldIsNamed(t *testing.T) {
 		python, "-B", harness.RepoPath("node/e2e/testdata/clients/client_fields.py")).MustSucceed()
 }
 
+func TestDocs_fastAPIServiceRetriesAFailedOrder(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	python := needTool(t, "WORKMANAGER_E2E_FASTAPI")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+
+	dir := t.TempDir()
+	harness.WriteText(t, filepath.Join(dir, "service.py"), sourceFiles(t, "../../web/docs/fastapi.md")["service.py"])
+	path := "PYTHONPATH=" + harness.RepoPath("web/clients") + ":" + dir
+	harness.Launch(t, "resend", "env", "WORKMANAGER_NODE="+n.URL(""), path,
+		python, "-B", harness.RepoPath("node/e2e/testdata/clients/check_fastapi_page.py")).MustSucceed()
+}
+
 // typeErrorLine matches an error of mypy or pyright in calls.py, and captures its line number.
 var typeErrorLine = regexp.MustCompile(`calls\.py:(\d+)(?::|:\d+ -) error`)
 
