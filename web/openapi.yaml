@@ -3125,6 +3125,22 @@ paths:
           content:
             text/html: {schema: {type: string}}
         '304': {$ref: '#/components/responses/NotModified'}
+  /docs/search:
+    get:
+      tags: [documents]
+      operationId: searchManual
+      summary: The sections of the manual that match a query, as a page.
+      parameters:
+        - {name: q, in: query, description: 'Words or names, in at most 200 bytes.', schema: {type: string, maxLength: 200}, example: disk}
+        - $ref: '#/components/parameters/IfNoneMatch'
+      responses:
+        '200':
+          description: The page.
+          headers: *document
+          content:
+            text/html: {schema: {type: string}}
+        '304': {$ref: '#/components/responses/NotModified'}
+        '422': {$ref: '#/components/responses/Invalid'}
   /docs/{name}:
     get:
       tags: [documents]

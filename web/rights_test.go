@@ -116,6 +116,7 @@ var rights = map[string]string{
 	"GET /v1/openapi.yaml":                   "ncoewpm",
 	"GET /openapi.json":                      "ncoewpm",
 	"GET /docs":                              "ncoewpm",
+	"GET /docs/search":                       "ncoewpm",
 	"GET /docs/{name}":                       "ncoewpm",
 	"GET /redoc":                             "ncoewpm",
 	"GET /{$}":                               "ncoewpm", // the page; nobody is sent to the login

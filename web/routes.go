@@ -155,6 +155,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"GET /v1/openapi.yaml", anyone, lenient(), site.File("openapi.yaml")},
 		{"GET /openapi.json", anyone, lenient(), site.File("openapi.json")},
 		{"GET /docs", anyone, lenient(), site.File("assets/docs.html")},
+		{"GET /docs/search", anyone, strict("q"), site.ServeSearch},
 		{"GET /docs/{name}", anyone, lenient(), site.ServeManual},
 		{"GET /clients/workmanager.py", anyone, lenient(), site.File("clients/workmanager.py")},
 		{"GET /clients/workmanager.mjs", anyone, lenient(), site.File("clients/workmanager.mjs")},

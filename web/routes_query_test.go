@@ -59,7 +59,7 @@ func TestUnknownParameter_isNeverIgnoredSilently(t *testing.T) {
 		method, path, _ := strings.Cut(pattern, " ")
 		isStrict := strings.HasPrefix(path, "/v1/kinds/") || path == "/v1/ended"
 		isStrict = isStrict || strings.HasSuffix(path, "/reschedule") || strings.HasPrefix(path, "/v1/schedules")
-		isStrict = isStrict || strings.HasPrefix(path, "/v1/channels/")
+		isStrict = isStrict || strings.HasPrefix(path, "/v1/channels/") || path == "/docs/search"
 		path = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, "x")
 		w := &warningRecorder{header: http.Header{}}
 		status, warning := w.serve(t, s.node.Handler(), method, s.URL+path+"?colour=red&wait=0&wait=0")

@@ -6,6 +6,7 @@
 //	assets.go      the dashboard and the login page, with their scripts and styles
 //	manual.go      renders the manual from Markdown: layout and anchors
 //	navigation.go  derives the manual's navigation from docs/index.md
+//	search.go      searches the manual; search_index.go splits it into sections and terms
 //	report.go      the HTML file of "workmanager run --report"; report.html is its template
 //
 // The content is in the parent directory: web/assets has the dashboard, web/docs the manual and

@@ -11,13 +11,14 @@ import (
 	"path"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/russross/blackfriday/v2"
 
 	"workmanager/jobs"
 )
 
-// manualLayout is a format string for the title, the body and the navigation of a page. Links are
+// manualLayout is a format string for the title, the query, the body and the navigation of a page. Links are
 // relative, to work behind a proxy.
 const manualLayout = `<!doctype html>
 <html lang="en">
@@ -34,6 +35,7 @@ const manualLayout = `<!doctype html>
 <header class="top">
 <strong>workmanager</strong>
 <nav aria-label="Pages"><a href="../">Overview</a> <a href="index" aria-current="true">Manual</a> <a href="../docs">API reference</a></nav>
+<form class="search" role="search" action="search"><input type="search" name="q" value="%s" maxlength="200" aria-label="Search the manual" placeholder="Search the manual"> <button>Search</button></form>
 </header>
 <main class="manual">
 <article id="page" class="card">%s</article>
@@ -43,14 +45,27 @@ const manualLayout = `<!doctype html>
 </html>
 `
 
+// manual is the rendered manual.
+type manual struct {
+	documents  map[string]document // the pages and images, by name
+	navigation []navSection
+	sections   func() []section // built at the first search
+}
+
+// page returns a page with the manual's layout. body is HTML.
+func (m *manual) page(name, title, body, query string) document {
+	page := fmt.Appendf(nil, manualLayout, html.EscapeString(title), html.EscapeString(query), body, renderNavigation(m.navigation, name))
+	return newDocument(mediaTypes[".html"], page)
+}
+
 // ServeManual serves a page or image of the manual below /docs/.
 func (s *Site) ServeManual(w http.ResponseWriter, r *http.Request) error {
-	all, err := s.manual()
+	m, err := s.manual()
 	if err != nil {
 		return fmt.Errorf("render the manual: %w", err)
 	}
 	name := strings.TrimPrefix(r.URL.Path, "/docs/")
-	d, ok := all[strings.TrimSuffix(name, ".md")]
+	d, ok := m.documents[strings.TrimSuffix(name, ".md")]
 	if !ok {
 		return jobs.Errorf(jobs.CodeNoRoute, "%s: no such page; /docs/index lists them", jobs.Clip(name))
 	}
@@ -58,8 +73,7 @@ func (s *Site) ServeManual(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// renderManual returns the pages and images by name.
-func renderManual(root fs.FS) (map[string]document, error) {
+func renderManual(root fs.FS) (*manual, error) {
 	files, err := fs.ReadDir(root, "docs")
 	if err != nil {
 		return nil, err
@@ -68,8 +82,9 @@ func renderManual(root fs.FS) (map[string]document, error) {
 	if err != nil {
 		return nil, err
 	}
-	sections := parseIndex(string(index))
-	all := map[string]document{}
+	m := &manual{documents: map[string]document{}, navigation: parseIndex(string(index))}
+	type source struct{ name, title, body string }
+	var pages []source
 	for _, f := range files {
 		text, err := fs.ReadFile(root, path.Join("docs", f.Name()))
 		if err != nil {
@@ -77,14 +92,22 @@ func renderManual(root fs.FS) (map[string]document, error) {
 		}
 		name, isPage := strings.CutSuffix(f.Name(), ".md")
 		if !isPage {
-			all[name] = imageDocument(name, text)
+			m.documents[name] = imageDocument(name, text)
 			continue
 		}
 		title, _, _ := strings.Cut(strings.TrimPrefix(string(text), "# "), "\n")
-		page := fmt.Appendf(nil, manualLayout, html.EscapeString(title), renderMarkdown(text), renderNavigation(sections, name))
-		all[name] = newDocument(mediaTypes[".html"], page)
+		body := string(renderMarkdown(text))
+		m.documents[name] = m.page(name, title, body, "")
+		pages = append(pages, source{name, title, body})
 	}
-	return all, nil
+
+	m.sections = sync.OnceValue(func() (all []section) {
+		for _, p := range pages {
+			all = append(all, parseSections(p.name, p.title, p.body)...)
+		}
+		return all
+	})
+	return m, nil
 }
 
 // renderMarkdown converts text to HTML, dropping raw HTML. Heading anchors match GitHub's, so

@@ -12,7 +12,7 @@ import (
 type Site struct {
 	files  fs.FS
 	assets func() map[string]document // by path below the folder assets
-	manual func() (map[string]document, error)
+	manual func() (*manual, error)
 }
 
 // New returns a Site that serves files, which must be laid out like the directory web/. Files are read on first use,
@@ -21,7 +21,7 @@ func New(files fs.FS) *Site {
 	return &Site{
 		files:  files,
 		assets: sync.OnceValue(func() map[string]document { return loadAssets(files) }),
-		manual: sync.OnceValues(func() (map[string]document, error) { return renderManual(files) }),
+		manual: sync.OnceValues(func() (*manual, error) { return renderManual(files) }),
 	}
 }
 

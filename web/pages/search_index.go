@@ -1,0 +1,73 @@
+package pages
+
+import (
+	"html"
+	"regexp"
+	"strings"
+)
+
+var (
+	headingTag = regexp.MustCompile(`<h\d id="([^"]*)">(.*)</h\d>`)
+	anyTag     = regexp.MustCompile(`<[^>]*>`)
+	// token matches a word, or a name such as --max-workers, Retry-After or disk_full.
+	token = regexp.MustCompile(`(?:--)?[\pL\pN]+(?:[-_][\pL\pN]+)*`)
+	// inflections are removed from a word in this order.
+	inflections = []*regexp.Regexp{regexp.MustCompile(`(.[^su])s$`), regexp.MustCompile(`(.[^e])ed$|(..)ing$`), regexp.MustCompile(`(..)[eiy]$`)}
+)
+
+// A section is a heading of the manual, with the text up to the next one.
+type section struct {
+	page, title        string
+	anchor, heading    string
+	words              []string
+	inTitle, inHeading map[string]int
+	inText             map[string]int // counts each term
+}
+
+// parseSections splits a page's HTML, so that the anchors are those that the page has.
+func parseSections(page, title, body string) (sections []section) {
+	plain := func(s string) string { return html.UnescapeString(anyTag.ReplaceAllString(s, "")) }
+	title = strings.ReplaceAll(title, "`", "")
+	texts := headingTag.Split(body, -1)
+	for i, m := range headingTag.FindAllStringSubmatch(body, -1) {
+		heading, text := plain(m[2]), plain(texts[i+1])
+		sections = append(sections, section{
+			page: page, title: title, anchor: m[1], heading: heading, words: strings.Fields(text),
+			inTitle: countTerms(title), inHeading: countTerms(heading), inText: countTerms(text),
+		})
+	}
+	return sections
+}
+
+// countTerms counts the terms by which a text is found: each name as a whole, and the stem of each word.
+func countTerms(text string) map[string]int {
+	counts := map[string]int{}
+	for _, name := range token.FindAllString(strings.ToLower(text), -1) {
+		stems := stemsOf(name)
+		if len(stems) > 1 {
+			stems = append(stems, strings.TrimPrefix(name, "--"))
+		}
+		if strings.HasPrefix(name, "--") {
+			stems = append(stems, name)
+		}
+		for _, term := range stems {
+			counts[term]++
+		}
+	}
+	return counts
+}
+
+// stemsOf returns the words of a name without their inflections, so that "retries" finds "retried".
+func stemsOf(name string) []string {
+	words := strings.FieldsFunc(name, func(r rune) bool { return r == '-' || r == '_' })
+	for i, word := range words {
+		for _, suffix := range inflections {
+			word = suffix.ReplaceAllString(word, "$1$2")
+		}
+		if n := len(word); n > 3 && word[n-1] == word[n-2] { // as in "stopped"
+			word = word[:n-1]
+		}
+		words[i] = word
+	}
+	return words
+}

@@ -1,0 +1,129 @@
+package web_test
+
+import (
+	"html"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"workmanager/jobs/jobstest"
+)
+
+var resultLink = regexp.MustCompile(`<li><a href="([^"]+#[^"]*)">`)
+
+// searchManual returns the page of results, and their links.
+func searchManual(t *testing.T, h http.Handler, query string) (page string, links []string) {
+	t.Helper()
+	got := get(h, "GET", "/docs/search?q="+url.QueryEscape(query))
+	page = body(t, got)
+	if got.StatusCode != http.StatusOK {
+		t.Fatalf("search for %q: got status %d, want 200", query, got.StatusCode)
+	}
+	for _, m := range resultLink.FindAllStringSubmatch(page, -1) {
+		links = append(links, m[1])
+	}
+	return page, links
+}
+
+func isReference(link string) bool {
+	page, _, _ := strings.Cut(link, "#")
+	return page == "api" || page == "cli" || page == "metrics"
+}
+
+func TestSearch(t *testing.T) {
+	jobstest.SkipIfRace(t)
+	t.Parallel()
+	h := pageServer(t, fixedStatus{})
+
+	t.Run("a heading comes first, in any case and inflection", func(t *testing.T) {
+		for want, queries := range map[string][]string{
+			"jobs#retries":                   {"Retries", "RETRY", "retried", "retrying"},
+			"guarantees#can-a-job-run-twice": {"can my jobs run twice?", "job running twice"},
+			"guarantees#planned-restarts":    {"plan a restart"},
+		} {
+			for _, query := range queries {
+				if _, links := searchManual(t, h, query); !slices.Contains(links[:min(len(links), 3)], want) {
+					t.Errorf("%q: got %q, want %s among the first three", query, links, want)
+				}
+			}
+		}
+	})
+
+	t.Run("guides precede the reference", func(t *testing.T) {
+		_, links := searchManual(t, h, "Idempotency-Key")
+		first := slices.IndexFunc(links, isReference)
+		if first < 1 || slices.ContainsFunc(links[first:], func(link string) bool { return !isReference(link) }) {
+			t.Errorf("got %q, want guides and then the reference", links)
+		}
+	})
+
+	t.Run("each name finds the reference", func(t *testing.T) {
+		for _, c := range []struct{ page, pattern string }{
+			{"cli", "(?m)^\\| `(--[a-z0-9-]+)"},
+			{"metrics", "(?m)^\\| `(workmanager_\\w+)"},
+			{"api", "`(Workmanager-[A-Za-z-]+)`"},
+			{"api", "(?m)^\\| (?:\\d+ \\| )?`([a-z]+_[a-z_]+)` \\| (?:\\d+ )?"},
+		} {
+			var names []string
+			for _, m := range regexp.MustCompile(c.pattern).FindAllSubmatch(readFile(t, "docs/"+c.page+".md"), -1) {
+				names = append(names, string(m[1]))
+			}
+			if len(names) < 10 {
+				t.Fatalf("%s matches only %q in %s.md", c.pattern, names, c.page)
+			}
+
+			for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+				page, links := searchManual(t, h, name)
+				isInPage := slices.ContainsFunc(links, func(link string) bool { return strings.HasPrefix(link, c.page+"#") })
+				if !isInPage || !regexp.MustCompile(`<mark>[^<]*`+name).MatchString(page) {
+					t.Errorf("%s: got %q, want a section of %s that shows it", name, links, c.page)
+				}
+			}
+		}
+	})
+
+	t.Run("results link to anchors that exist", func(t *testing.T) {
+		for _, query := range []string{"job", "example", "GET /v1/jobs/{id}"} {
+			_, links := searchManual(t, h, query)
+			if len(links) == 0 {
+				t.Errorf("%q has no results", query)
+			}
+			for _, link := range links {
+				page, anchor, _ := strings.Cut(link, "#")
+				if !strings.Contains(body(t, get(h, "GET", "/docs/"+page)), `id="`+anchor+`"`) {
+					t.Errorf("%q: the link %s is broken", query, link)
+				}
+			}
+		}
+	})
+
+	t.Run("the query stays text", func(t *testing.T) {
+		for _, query := range []string{`"><script>alert(1)</script> job`, "%s%d", `(\`, "", " -- ", "xyzzy", "Größe", strings.Repeat("x", 200)} {
+			page, _ := searchManual(t, h, query)
+			if !strings.Contains(page, `value="`+html.EscapeString(query)+`"`) || strings.Contains(page, "<script") {
+				t.Errorf("%q is not shown as text", query)
+			}
+		}
+		if page, links := searchManual(t, h, "xyzzy\xff"); len(links) > 0 || !strings.Contains(page, "No section matches") {
+			t.Errorf("got %q for an unknown word, want a message", links)
+		}
+	})
+
+	t.Run("a long query is refused", func(t *testing.T) {
+		got := get(h, "GET", "/docs/search?q="+strings.Repeat("x", 201))
+		if text := body(t, got); got.StatusCode != http.StatusUnprocessableEntity || !strings.Contains(text, "200") {
+			t.Errorf("got %d %s, want 422 with the limit", got.StatusCode, text)
+		}
+	})
+
+	t.Run("each page has the box", func(t *testing.T) {
+		for _, file := range manualPages(t) {
+			if !strings.Contains(body(t, get(h, "GET", "/"+file)), `role="search" action="search"`) {
+				t.Errorf("%s has no search box", file)
+			}
+		}
+	})
+}
