@@ -99,8 +99,9 @@ func TestManual_keepsReleasedAnchors(t *testing.T) {
 	released := map[string][]string{
 		"aws":        {"restore-a-pair"},
 		"celery":     {},
-		"dashboard":  {"the-page-of-a-job"},
-		"operations": {"upgrade-a-pair"},
+		"dashboard":  {"the-page-of-a-job", "why-does-a-job-wait", "why-did-a-job-fail"},
+		"limits":     {"what-still-stalls"},
+		"operations": {"upgrade-a-pair", "on-call"},
 		"protocol":   {},
 		"upgrading": {
 			"before-you-upgrade", "upgrade-a-pair", "what-needs-both-nodes", "upgrade-on-aws", "roll-back",
@@ -132,6 +133,32 @@ func TestManual_servesImagesWithTheirTypes(t *testing.T) {
 		if got := get(h, "GET", "/docs/"+name).Header.Get("Content-Type"); got != want {
 			t.Errorf("%s has the type %q, want %q", name, got, want)
 		}
+	}
+}
+
+// A worker exits after its --cutoff-timeout, so it outlasts an outage only if something starts it again.
+func TestManual_restartsEveryWorker(t *testing.T) {
+	for file, want := range map[string]string{
+		"../scripts/container/compose.yaml":           "restart: unless-stopped",
+		"../scripts/container/kubernetes-worker.yaml": "kind: Deployment",
+	} {
+		if !strings.Contains(string(readFile(t, file)), want) {
+			t.Errorf("%s lacks %q", file, want)
+		}
+	}
+
+	unit := regexp.MustCompile("\\[Service\\]\n[^`]*workmanager worker[^`]*")
+	count := 0
+	for _, page := range manualPages(t) {
+		for _, text := range unit.FindAllString(string(readFile(t, page)), -1) {
+			count++
+			if !strings.Contains(text, "\nRestart=on-failure\n") {
+				t.Errorf("%s has a unit without Restart=on-failure:\n%s", page, text)
+			}
+		}
+	}
+	if count == 0 {
+		t.Error("no page has a unit for a worker")
 	}
 }
 

@@ -197,7 +197,7 @@ func TestLimits_eachFlagIsTestedOrHarmlessOrInTheManual(t *testing.T) {
 		text, _, _ = strings.Cut(text, "\n#")
 		return text
 	}
-	stalls := section("limits.md", "### What still stalls")
+	stalls := section("troubleshooting.md", "## The disk is full") + section("troubleshooting.md", "## Workers stall at a limit")
 	// A test of node/cli compares cli.md with the command.
 	flags := regexp.MustCompile("(?m)^\\| `--((?:max-|rate)[a-z-]*)").FindAllStringSubmatch(section("cli.md", "## workmanager node"), -1)
 	if len(flags) < len(harmlessLimits) {
@@ -208,7 +208,7 @@ func TestLimits_eachFlagIsTestedOrHarmlessOrInTheManual(t *testing.T) {
 		flag := match[1]
 		isTested := slices.ContainsFunc(limitCases, func(c limitCase) bool { return c.flag == flag })
 		if !isTested && harmlessLimits[flag] == "" && !strings.Contains(stalls, "`--"+flag+"`") {
-			t.Errorf("--%s: add it to limitCases, to harmlessLimits, or to \"What still stalls\" in limits.md", flag)
+			t.Errorf("--%s: add it to limitCases, to harmlessLimits, or to \"Workers stall at a limit\" in troubleshooting.md", flag)
 		}
 	}
 }

@@ -1803,6 +1803,7 @@ const MAX_FOLLOW_UPS = 10; // a handler that submits more is a producer, and mus
 
 const FOLLOW_UP = { "Workmanager-Follow-Up": "true" };
 
+// Before Node.js 24, an active store adds about 0.5 µs to each await in the process.
 /** @type {AsyncLocalStorage<{left: number}>} How many more follow-ups the current attempt may submit. */
 const followUps = new AsyncLocalStorage();
 
