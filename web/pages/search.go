@@ -20,11 +20,11 @@ const (
 	headingWeight, titleWeight = 3, 1
 )
 
-// referencePages are generated. Their sections follow those of the guides.
+// referencePages are generated. In the results, the guides come first.
 var referencePages = []string{"api", "cli", "metrics"}
 
 // stopWords are ignored in a query. Several are rare in the manual, and would decide the order.
-var stopWords = strings.Fields("a an and are can did do does how i if in is it my of on or s should t the to was what when where why with")
+var stopWords = strings.Fields("a an and are can did do does doesn don how i if in is isn it my of on or s should t the to was what when where why with won")
 
 // weighTerms returns the terms of a query that the manual has. The rarer a term, the higher its weight.
 func weighTerms(sections []section, query string) map[string]float64 {
@@ -41,8 +41,10 @@ func weighTerms(sections []section, query string) map[string]float64 {
 	}
 
 	for _, name := range token.FindAllString(strings.ToLower(query), -1) {
-		isName := strings.ContainsAny(name, "-_")
-		if slices.Contains(stopWords, name) || isName && add(name) {
+		if slices.Contains(stopWords, name) {
+			continue
+		}
+		if strings.ContainsAny(name, "-_") && add(name) { // otherwise its words may find something
 			continue
 		}
 		for _, stem := range stemsOf(name) {
