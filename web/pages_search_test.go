@@ -43,10 +43,29 @@ func TestSearch(t *testing.T) {
 			"jobs#retries":                   {"Retries", "RETRY", "retried", "retrying"},
 			"guarantees#can-a-job-run-twice": {"can my jobs run twice?", "job running twice"},
 			"guarantees#planned-restarts":    {"plan a restart"},
+			"operations#backup-and-restore":  {"back up"},
+
+			"troubleshooting#a-job-waits":      {"job stays queued"},
+			"troubleshooting#the-disk-is-full": {"my disk is full", "data directory keeps growing"},
 		} {
 			for _, query := range queries {
 				if _, links := searchManual(t, h, query); !slices.Contains(links[:min(len(links), 3)], want) {
 					t.Errorf("%q: got %q, want %s among the first three", query, links, want)
+				}
+			}
+		}
+	})
+
+	t.Run("the forms of a word have the same results", func(t *testing.T) {
+		for _, forms := range []string{
+			"retry retries retried retrying", "lease leases leased leasing", "stop stops stopped stopping", "queue queues queued",
+			"cancel cancels cancelled canceled", "status statuses", "process processes", "key keys", "copy copies copied", "need needs needed",
+		} {
+			words := strings.Fields(forms)
+			_, want := searchManual(t, h, words[0])
+			for _, word := range words[1:] {
+				if _, got := searchManual(t, h, word); len(got) == 0 || !slices.Equal(got, want) {
+					t.Errorf("%s: got %q, want the results of %s", word, got, words[0])
 				}
 			}
 		}

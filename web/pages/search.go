@@ -40,7 +40,7 @@ func weighTerms(sections []section, query string) map[string]float64 {
 		return count > 0
 	}
 
-	for _, name := range token.FindAllString(strings.ToLower(query), -1) {
+	for _, name := range tokensOf(query) {
 		if slices.Contains(stopWords, name) {
 			continue
 		}
@@ -76,6 +76,10 @@ func search(sections []section, weights map[string]float64) []result {
 			if score > 0 {
 				found++
 			}
+		}
+
+		if s.page == "troubleshooting" { // most readers come with a symptom
+			r.score *= 2
 		}
 		if 2*found > len(weights) {
 			r.score *= float64(found * found)

@@ -11,8 +11,10 @@ var (
 	anyTag     = regexp.MustCompile(`<[^>]*>`)
 	// token matches a word, or a name such as --max-workers, Retry-After or disk_full.
 	token = regexp.MustCompile(`(?:--)?[\pL\pN]+(?:[-_][\pL\pN]+)*`)
+	// phrasalVerb matches a verb that is found like its noun, such as "back up".
+	phrasalVerb = regexp.MustCompile(`\b(back|set|roll|shut|time|fail) (up|back|down|out|over)\b`)
 	// inflections are removed from a word in this order.
-	inflections = []*regexp.Regexp{regexp.MustCompile(`(.[^su])s$`), regexp.MustCompile(`(.[^e])ed$|(..)ing$`), regexp.MustCompile(`(..)[eiy]$`)}
+	inflections = []*regexp.Regexp{regexp.MustCompile(`(.[^su])s$`), regexp.MustCompile(`(.[^e])ed$|(..)ing$`), regexp.MustCompile(`(..)[eiy]+$`)}
 )
 
 // A section is a heading of the manual, with the text up to the next one.
@@ -39,10 +41,14 @@ func parseSections(page, title, body string) (sections []section) {
 	return sections
 }
 
+func tokensOf(text string) []string {
+	return token.FindAllString(phrasalVerb.ReplaceAllString(strings.ToLower(text), "$1$2"), -1)
+}
+
 // countTerms counts the terms by which a text is found: each name as a whole, and the stem of each word.
 func countTerms(text string) map[string]int {
 	counts := map[string]int{}
-	for _, name := range token.FindAllString(strings.ToLower(text), -1) {
+	for _, name := range tokensOf(text) {
 		stems := stemsOf(name)
 		if len(stems) > 1 {
 			stems = append(stems, strings.TrimPrefix(name, "--"))
