@@ -61,7 +61,7 @@ type result struct {
 	isReference bool
 }
 
-// search returns the sections that have most of the terms, the best first.
+// search returns the sections that have the only term, or at least two of them, the best first.
 func search(sections []section, weights map[string]float64) []result {
 	var results []result
 	for i := range sections {
@@ -81,7 +81,7 @@ func search(sections []section, weights map[string]float64) []result {
 		if s.page == "troubleshooting" { // most readers come with a symptom
 			r.score *= 2
 		}
-		if 2*found > len(weights) {
+		if found > 0 && found >= min(len(weights), 2) {
 			r.score *= float64(found * found)
 			results = append(results, r)
 		}
