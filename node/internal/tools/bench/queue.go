@@ -150,9 +150,14 @@ func (b *queueBench) withBaseline(ctx context.Context, baseline func() (float64,
 		}
 		loads = append(loads, l)
 	}
-	slices.Sort(bases)
 	slices.SortFunc(loads, func(x, y load) int { return cmp.Compare(x.Rate, y.Rate) })
-	return (bases[(len(bases)-1)/2] + bases[len(bases)/2]) / 2, loads[len(loads)/2], ctx.Err()
+	return median(bases), loads[len(loads)/2], ctx.Err()
+}
+
+// median returns the median of values, which must not be empty.
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
 // measureEnqueue measures PUT /enqueue on a new node without workers.

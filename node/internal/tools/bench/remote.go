@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"crypto/sha512"
 	"errors"
 	"fmt"
 	"os"
@@ -18,19 +19,42 @@ const (
 	remoteIterations = 1000
 )
 
-// measureRemoteWorker compares a one-core worker on loopback with the bare hash kernel.
+// measureRemoteWorker compares a one-core worker on loopback with the bare hash kernel, and with crypto/sha512.
 func (b *queueBench) measureRemoteWorker(ctx context.Context) error {
 	hashchain.Calibrate()
+
+	var stdlibRates []float64
 	base, got, err := b.withBaseline(ctx,
-		func() (float64, error) { return hashchain.Rate(ctx, 0, b.Duration/2), ctx.Err() },
+		func() (float64, error) {
+			stdlibRates = append(stdlibRates, stdlibChainRate(ctx, b.Duration/2))
+			return hashchain.Rate(ctx, 0, b.Duration/2), ctx.Err()
+		},
 		func() (load, error) { return b.measureRemoteWorkerOnce(ctx) })
 	if err != nil {
 		return err
 	}
+
 	b.add(Figure{Name: "kernel alone", Value: base / 1e6, Unit: "M hashes/s", Note: hashchain.Choice(hashchain.Lanes()) + ", all lanes full, one core"})
 	b.add(Figure{Name: "one remote worker", Value: got.Rate / 1e6, Unit: "M hashes/s", Baseline: "kernel alone", Ratio: got.Rate / base,
 		Note: fmt.Sprintf("%d jobs of %d iterations from a backlog, leased, computed on one core, stored", remoteJobs, remoteIterations)})
+
+	stdlib := median(stdlibRates)
+	b.add(Figure{Name: "crypto/sha512 alone", Value: stdlib / 1e6, Unit: "M hashes/s", Note: "one chain, one core"})
+	b.add(Figure{Name: "the same worker", Value: got.Rate / 1e6, Unit: "M hashes/s", Baseline: "crypto/sha512", Ratio: got.Rate / stdlib})
 	return nil
+}
+
+// stdlibChainRate returns the hashes per second of one chain that crypto/sha512 computes on one core.
+func stdlibChainRate(ctx context.Context, duration time.Duration) float64 {
+	var value [sha512.Size]byte
+	hashes, begin := 0, time.Now()
+	for time.Since(begin) < duration && ctx.Err() == nil {
+		for range remoteIterations {
+			value = sha512.Sum512(value[:])
+		}
+		hashes += remoteIterations
+	}
+	return float64(hashes) / time.Since(begin).Seconds()
 }
 
 // measureRemoteWorkerOnce measures hashes per second, from the worker's start until the node has all values.
