@@ -97,8 +97,8 @@ func search(sections []section, weights map[string]float64) []result {
 	})
 }
 
-// excerpt returns, as HTML, the words of a section around the first match of the rarest term.
-func (s *section) excerpt(weights map[string]float64) string {
+// excerpt returns, as HTML, the words around the first match of the rarest term, or the opening if the heading matches.
+func (r *result) excerpt(weights map[string]float64) string {
 	weightOf := func(word string) (weight float64) {
 		word = strings.ToLower(word)
 		for term := range weights {
@@ -110,8 +110,8 @@ func (s *section) excerpt(weights map[string]float64) string {
 	}
 
 	start, best := 0, 0.0
-	for i, word := range s.words {
-		if weight := weightOf(word); weight > best {
+	for i, word := range r.words {
+		if weight := weightOf(word); weight > best && !r.isHeading {
 			start, best = max(i-excerptWords/4, 0), weight
 		}
 	}
@@ -120,15 +120,15 @@ func (s *section) excerpt(weights map[string]float64) string {
 	if start > 0 {
 		words = append(words, "…")
 	}
-	end := min(start+excerptWords, len(s.words))
-	for _, word := range s.words[start:end] {
+	end := min(start+excerptWords, len(r.words))
+	for _, word := range r.words[start:end] {
 		if weightOf(word) > 0 {
 			words = append(words, "<mark>"+html.EscapeString(word)+"</mark>")
 		} else {
 			words = append(words, html.EscapeString(word))
 		}
 	}
-	if end < len(s.words) {
+	if end < len(r.words) {
 		words = append(words, "…")
 	}
 	return strings.Join(words, " ")
