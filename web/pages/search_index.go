@@ -2,19 +2,20 @@ package pages
 
 import (
 	"html"
-	"regexp"
 	"strings"
+
+	"workmanager/jobs/lazyregexp"
 )
 
 var (
-	headingTag = regexp.MustCompile(`<h\d id="([^"]*)">(.*)</h\d>`)
-	anyTag     = regexp.MustCompile(`<[^>]*>`)
+	headingTag = lazyregexp.New(`<h\d id="([^"]*)">(.*)</h\d>`)
+	anyTag     = lazyregexp.New(`<[^>]*>`)
 	// token matches a word, or a name such as --max-workers, Retry-After or disk_full.
-	token = regexp.MustCompile(`(?:--)?[\pL\pN]+(?:[-_][\pL\pN]+)*`)
+	token = lazyregexp.New(`(?:--)?[\pL\pN]+(?:[-_][\pL\pN]+)*`)
 	// phrasalVerb matches a verb that is found like its noun, such as "back up".
-	phrasalVerb = regexp.MustCompile(`\b(back|set|roll|shut|time|fail) (up|back|down|out|over)\b`)
+	phrasalVerb = lazyregexp.New(`\b(back|set|roll|shut|time|fail) (up|back|down|out|over)\b`)
 	// inflections are removed from a word in this order.
-	inflections = []*regexp.Regexp{regexp.MustCompile(`(.[^su])s$`), regexp.MustCompile(`(.[^e])ed$|(..)ing$`), regexp.MustCompile(`(..)[eiy]+$`)}
+	inflections = []*lazyregexp.Regexp{lazyregexp.New(`(.[^su])s$`), lazyregexp.New(`(.[^e])ed$|(..)ing$`), lazyregexp.New(`(..)[eiy]+$`)}
 )
 
 // A section is a heading of the manual, with the text up to the next one.
@@ -30,8 +31,8 @@ type section struct {
 func parseSections(page, title, body string) (sections []section) {
 	plain := func(s string) string { return html.UnescapeString(anyTag.ReplaceAllString(s, "")) }
 	title = strings.ReplaceAll(title, "`", "")
-	texts := headingTag.Split(body, -1)
-	for i, m := range headingTag.FindAllStringSubmatch(body, -1) {
+	texts := headingTag.Compiled().Split(body, -1)
+	for i, m := range headingTag.Compiled().FindAllStringSubmatch(body, -1) {
 		heading, text := plain(m[2]), plain(texts[i+1])
 		sections = append(sections, section{
 			page: page, title: title, anchor: m[1], heading: heading, words: strings.Fields(text),
@@ -42,7 +43,7 @@ func parseSections(page, title, body string) (sections []section) {
 }
 
 func tokensOf(text string) []string {
-	return token.FindAllString(phrasalVerb.ReplaceAllString(strings.ToLower(text), "$1$2"), -1)
+	return token.Compiled().FindAllString(phrasalVerb.ReplaceAllString(strings.ToLower(text), "$1$2"), -1)
 }
 
 // countTerms counts the terms by which a text is found: each name as a whole, and the stem of each word.
