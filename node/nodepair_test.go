@@ -20,6 +20,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store/dbtest"
 	"workmanager/node/fleet"
+	peersync "workmanager/sync"
 )
 
 // On a busy machine, a shutdown may take longer than a node allows.
@@ -157,9 +158,12 @@ func (d *nodePair) until(what string, ok func() bool) {
 
 func (d *nodePair) synced() {
 	d.t.Helper()
-	d.until("both in sync", func() bool {
-		return d.a.pair.Unsynced() == "" && d.b.pair.Unsynced() == "" && d.a.pair.Peer().Complete && d.b.pair.Peer().Complete
-	})
+	d.until("both in sync", func() bool { return d.a.isInSync() && d.b.isInSync() })
+}
+
+// isInSync also checks the state, since a node with all rows stays behind until its peer has heard from it.
+func (s *testNode) isInSync() bool {
+	return s.pair.Unsynced() == "" && s.pair.Peer().Complete && s.pair.State() == peersync.StateCurrent
 }
 
 // withLongAckTimeout runs f with a timeout for the peer long enough for a slow machine.

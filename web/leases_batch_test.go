@@ -141,7 +141,7 @@ func TestLeaseBatch_findsANameThatWasSubmittedAtThePeer(t *testing.T) {
 	t.Parallel()
 	startA, startB := pair(t, func(*node.Config) {})
 	a, b := startA(), startB()
-	jobstest.Await(t, a.snapshot, func(st api.Status) bool { return st.Peer.Session == "sync" && st.Peer.Complete })
+	awaitSync(t, a, b)
 	a.do("POST", "/v1/kinds/revoked/jobs?name=id1", nil)
 	a.do("POST", "/v1/kinds/mail/jobs?name=id1+send", nil)
 	leased := jobstest.Await(t, func() answer {

@@ -32,16 +32,23 @@ func (s *service) snapshot() (st api.Status) {
 	return st
 }
 
+// awaitSync waits until the nodes are in sync. A node is still behind when its session reaches "sync".
+func awaitSync(t testing.TB, nodes ...*service) {
+	t.Helper()
+	for _, s := range nodes {
+		jobstest.Await(t, s.snapshot, func(st api.Status) bool { return st.Peer.InStep && st.State == api.NodeCurrent })
+	}
+}
+
 // TestPair_status: both nodes give the same totals once they are in step, and
 // the survivor goes on to count the jobs of the one that is gone.
 func TestPair_status(t *testing.T) {
 	t.Parallel()
 	startA, startB := pair(t, func(c *node.Config) { c.Workers = 1 })
 	a, b := startA(), startB()
+	awaitSync(t, a, b)
 	for _, s := range []*service{a, b} {
-		jobstest.Await(t, s.snapshot, func(st api.Status) bool {
-			return st.Peer.Session == "sync" && st.Peer.Heard && st.Peer.Complete && st.Workers == 2
-		})
+		jobstest.Await(t, s.snapshot, func(st api.Status) bool { return st.Peer.Heard && st.Workers == 2 })
 	}
 	const endless = 1 << 50
 	var last string

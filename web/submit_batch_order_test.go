@@ -280,9 +280,7 @@ func TestClientBatch_failoverKeepsTheOrder(t *testing.T) {
 	defer c.Close()
 	startA, startB := pair(t, func(cfg *node.Config) { c.URLs = append(c.URLs, "http://"+cfg.Listen) })
 	a, b := startA(), startB()
-	for _, s := range []*service{a, b} {
-		jobstest.Await(t, s.snapshot, func(st api.Status) bool { return st.Peer.Session == "sync" })
-	}
+	awaitSync(t, a, b)
 	const lines, groups = 300, 20
 	nameOf := func(i int) string { return fmt.Sprintf("%d/%d", i%groups, i) }
 	want := map[string][]string{}

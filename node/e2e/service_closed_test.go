@@ -78,11 +78,12 @@ func (p *closedPair) up(name string) *harness.Node {
 	return n
 }
 
-// inStep waits until what either node takes is on both disks.
+// inStep waits until what either node takes is on both disks, and neither is behind.
 func (p *closedPair) inStep() {
 	p.t.Helper()
 	for _, n := range []*harness.Node{p.a, p.b} {
 		harness.Poll(p.t, harness.SyncTimeout, n.Name+" has jobs on both disks", func() string { return p.enqueue(n, "in step", "both") })
+		harness.Poll(p.t, harness.SyncTimeout, n.Name+" has caught up", func() string { return p.status(n).Peer.Stale })
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs/store"
 	"workmanager/node"
 	"workmanager/node/nodetest"
+	peersync "workmanager/sync"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -42,14 +43,17 @@ func startPair(t *testing.T) *pair {
 	p.peer = startNode(t, func(c *node.Config) {
 		c.Name, c.Gossip, c.Join = "b", jobstest.ReserveAddr(t), []string{p.here.GossipAddr()}
 	})
-	jobstest.Eventually(t, "the nodes are in sync", func() bool {
-		return p.here.Queue().Pair().Unsynced() == "" && p.peer.Queue().Pair().Unsynced() == ""
-	})
+	jobstest.Eventually(t, "the nodes are in sync", func() bool { return p.here.isInSync() && p.peer.isInSync() })
 	p.client = &client.Client{URLs: []string{p.here.url}}
 	t.Cleanup(p.client.Close)
 	_, err := p.client.Upload(t.Context(), client.Bytes([]byte("attached")))
 	jobstest.Check(t, err)
 	return p
+}
+
+func (n testNode) isInSync() bool {
+	pair := n.Queue().Pair()
+	return pair.Unsynced() == "" && pair.State() == peersync.StateCurrent
 }
 
 func (n testNode) store() *store.Store {
