@@ -140,7 +140,7 @@ serve() {
 }
 some_worker() { # as soon as there is one
 	for _ in $(seq 600); do
-		workmanager fleet ls -o json | jq -er '.instances[0].id' && return 0
+		workmanager fleet ls -o json | jq -r '.instances[0].id // empty' | grep . && return 0
 		sleep 0.05
 	done
 	return 1
