@@ -32,6 +32,10 @@ var (
 	chains       = workload{name: "chains of five steps", batch: 1, input: 50 * kib, output: 5 * kib, followUps: 4}
 )
 
+// callerWaiters is a caller's share of --max-waiters. All clients of a test have the same address, and
+// idle workers poll the nodes in turn. So it has room for the polls of both workers and for a new batch.
+const callerWaiters = 3
+
 // limitCase is a limit that refuses new jobs, but must not stop the workers.
 type limitCase struct {
 	name       string
@@ -142,10 +146,10 @@ var limitCases = []limitCase{
 		name: "callers that wait for the last job", flag: "max-waiters", refusal: "long polls",
 		workloads: []workload{hashJobs, rowsToRows},
 		configure: func(b *backlog) {
-			b.setLimits(func(l *jobs.Limits) { l.Waiters = 2 * jobs.CallerShare })
+			b.setLimits(func(l *jobs.Limits) { l.Waiters = callerWaiters * jobs.CallerShare })
 		},
 		beforeFill: func(b *backlog) {
-			b.startCallers(3, func(last jobs.ID) (string, string, []byte) {
+			b.startCallers(callerWaiters+1, func(last jobs.ID) (string, string, []byte) {
 				return "GET", "/v1/jobs/" + last.String() + "?wait=50", nil
 			})
 		},
