@@ -4458,4 +4458,4 @@ function quotePattern([opening, closing]) {
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.16.0";
+export const VERSION = "0.17.0";
