@@ -28,7 +28,7 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "a8a76005"
+const lastRelease = "ff23bc86"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 // Migrating a million jobs needs about 90 MB of memory.
@@ -51,6 +51,9 @@ const releaseWithoutWaitForCopy = "89e06f09"
 
 // releaseWithoutOutputMargin is the last release in which new inputs may take all the room for outputs.
 const releaseWithoutOutputMargin = "bbbdfcd0"
+
+// releaseWithoutRepeats is the last release whose clients do not repeat a request that a full or stale node refuses.
+const releaseWithoutRepeats = "a8a76005"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -137,6 +140,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{releaseWithoutWaitForCopy, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutOutputMargin, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutStaleHeader, releaseFeatures, []string{"--keep-inputs"}},
+		{releaseWithoutRepeats, releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.commit, func(t *testing.T) {
 			t.Parallel()

@@ -168,25 +168,31 @@ func TestClients_repeatOnlyWhatThePeerMayServe(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const repeated = 13
+	type testCase struct {
+		name            string
+		driver          driver
+		status          int
+		mark            string
+		size, addresses int
+		want            int64
+	}
+
 	for extension := range interpreters {
 		current := newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension)))
-		released := newDriver(t, "driver"+extension, releasedLibrary(t, lastRelease, extension))
-		for _, c := range []struct {
-			name            string
-			driver          driver
-			status          int
-			mark            string
-			size, addresses int
-			want            int64
-		}{
+		cases := []testCase{
 			{"a stale node", current, 503, api.HeaderStale, 1, 1, repeated},
 			{"a full node with a peer", current, 507, api.HeaderPeerInSync, 1, 1, repeated},
 			{"a busy node", current, 503, "Unknown", 1, 1, 1},
 			{"a lone full node", current, 507, "Unknown", 1, 1, 1},
 			{"a large request", current, 507, api.HeaderPeerInSync, 1 << 20, 1, 1},
 			{"two addresses", current, 507, api.HeaderPeerInSync, 1, 2, 2},
-			{"a released client", released, 507, api.HeaderPeerInSync, 1, 1, 1},
-		} {
+		}
+		if tier.IsSoak() { // only the soak uses a release before the last
+			old := newDriver(t, "driver"+extension, releasedLibrary(t, releaseWithoutRepeats, extension))
+			cases = append(cases, testCase{"an old client", old, 507, api.HeaderPeerInSync, 1, 1, 1})
+		}
+
+		for _, c := range cases {
 			var requests atomic.Int64
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if strings.HasSuffix(r.URL.Path, "/healthz") { // a client probes while a response is slow

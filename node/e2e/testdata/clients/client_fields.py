@@ -346,4 +346,6 @@ class Generated(Case):
 
 if __name__ == "__main__":
     workmanager.log.addHandler(LOG)
+    released.log = logging.getLogger("released")  # or both clients would warn in LOG
+    released.log.disabled = True
     unittest.main()
