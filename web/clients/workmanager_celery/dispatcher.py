@@ -318,7 +318,7 @@ class Dispatcher:
             return
         task = TaskRequest(request, self._controller)
         if delivery := self._deliveries.get(task.tag):
-            task.watch(delivery.settle)
+            task.watch(delivery.settle, delivery.job.attempt)
             delivery.request = task
 
     def _on_revoked(self, request: Any, **_: Any) -> None:

@@ -18,7 +18,7 @@ import kombu
 from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
 from celery import Celery, _state, group, signals, states
 from celery.concurrency import prefork
-from celery.exceptions import Ignore, Retry, Terminated, TimeLimitExceeded, WorkerLostError
+from celery.exceptions import Ignore, Reject, Retry, Terminated, TimeLimitExceeded, WorkerLostError
 from celery.result import AsyncResult
 from celery.utils import objects
 from celery.worker import control, pidbox, state
@@ -31,6 +31,7 @@ log = logging.getLogger("workmanager.celery")
 
 _WAKE_INTERVAL = 0.5  # seconds; Celery notices a stop only when its loop wakes
 _HANDOVER_TIMEOUT = 5  # seconds
+_MAX_LOST_ATTEMPTS = 10  # MaxLostAttempts in jobs/attempts.go
 
 _STATE_NAMES = "reserved_requests revoked should_stop should_terminate task_ready"
 _REQUEST_NAMES = """_already_revoked _announce_revoked _apply_result _context acknowledged args cancel kwargs message
@@ -300,9 +301,9 @@ class TaskRequest:
         """Report whether the task is revoked or has expired. If so, Celery stores that and sends task_revoked."""
         return bool(self._request.revoked())
 
-    def watch(self, report: Callable[[Outcome], None]) -> None:
+    def watch(self, report: Callable[[Outcome], None], attempt: int) -> None:
         """Call report after Celery has handled the task's end. Any thread may call it, and the first call counts."""
-        _Watcher(self._request, report, self.has_succeeded).install()
+        _Watcher(self._request, self, report, attempt).install()
 
     def fail_as_lost(self) -> None:
         """End a task that an earlier worker started, without running it. The watcher reports the outcome."""
@@ -320,11 +321,15 @@ class TaskRequest:
 
         Request.on_failure would requeue the task instead, if it has reject_on_worker_lost.
         """
-        request = self._request
         self.forget()
+        self.store_failure(_lost_worker_info(reason))
+
+    def store_failure(self, info: Any) -> None:
+        """Fail the task's result and chord, and call its errbacks, unless it has a stored success."""
         if self.has_succeeded():
             return
-        info = _lost_worker_info(reason)
+
+        request = self._request
         error = _exception_of(info)
         task = request.task
         _call_with_follow_ups(
@@ -379,10 +384,12 @@ class _Watcher:
 
     _METHODS = "on_success", "on_failure", "on_timeout", "cancel", "_announce_revoked"
 
-    def __init__(self, request: Any, report: Callable[[Outcome], None], has_succeeded: Callable[[], bool]) -> None:
+    def __init__(self, request: Any, task: TaskRequest, report: Callable[[Outcome], None], attempt: int) -> None:
         self._request = request
+        self._task = task
         self._report = report
-        self._has_succeeded = has_succeeded
+        self._attempt = attempt
+        self._final_failure: Any = None  # the exc_info that on_reject stores instead of requeuing the task
         self._original_reject = request.on_reject
         self._is_cancelled = False  # by a cold stop
 
@@ -415,6 +422,11 @@ class _Watcher:
         return Outcome(Ending.SUCCEEDED)
 
     def on_failure(self, original: Callable[..., object], exc_info: Any, *args: Any, **kwargs: Any) -> object:
+        # Celery can requeue a task without limit if its process dies, or is killed at its time limit.
+        is_deliberate = self._is_cancelled or isinstance(_exception_of(exc_info), Reject)
+        if self._attempt >= _MAX_LOST_ATTEMPTS and not is_deliberate:
+            self._final_failure = exc_info
+
         try:
             return _call_with_follow_ups(original, exc_info, *args, **kwargs)
         finally:
@@ -433,7 +445,9 @@ class _Watcher:
         try:
             self._original_reject(logger, errors, requeue)
         finally:
-            if requeue:
+            if requeue and self._final_failure:
+                self._task.store_failure(self._final_failure)  # on_failure, the caller, reports the outcome
+            elif requeue:
                 self._end(Outcome(Ending.REQUEUED))
 
     def cancel(self, original: Callable[..., object], *args: Any, **kwargs: Any) -> object:
@@ -441,7 +455,7 @@ class _Watcher:
         return original(*args, **kwargs)
 
     def _announce_revoked(self, original: Callable[..., object], reason: str, terminated: bool, *args: Any) -> object:
-        if terminated and self._has_succeeded():  # it was killed after storing its result, which REVOKED would replace
+        if terminated and self._task.has_succeeded():  # killed after storing its result, which REVOKED would replace
             self._request._already_revoked = True
             return self._request.on_success((False, None, 0.0))
         return original(reason, terminated, *args)

@@ -15,7 +15,9 @@ from typing import Any
 import support
 import workmanager
 from celery import Task, chain, signals, uuid
-from celery.exceptions import Ignore, Reject, WorkerLostError
+from celery.exceptions import Ignore, Reject, TimeLimitExceeded, WorkerLostError
+
+LAST_ATTEMPT = 10  # of a task whose process keeps dying
 
 app = support.make_app("test_outcomes", task_default_queue="outcomes")
 client = workmanager.Client(os.environ["WORKMANAGER_NODE"])
@@ -87,6 +89,21 @@ def reject_once(self: Task, requeue: bool) -> None:
 @app.task
 def crash() -> None:
     os.kill(os.getpid(), signal.SIGKILL)
+
+
+@app.task(bind=True, acks_late=True, reject_on_worker_lost=True, acks_on_failure_or_timeout=False)
+def crash_late(self: Task, rejections: int, hangs: bool = False) -> None:
+    """Rejections use up attempts quickly, whereas the pool may take 5 s to notice a death."""
+    if runs(self.request.id) <= rejections:
+        raise Reject("not now", requeue=True)
+    if hangs:
+        time.sleep(600)
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+@app.task
+def errback(request: Any, error: BaseException, traceback: Any) -> None:
+    support.record("errback", request.id, error=type(error).__name__)
 
 
 @app.task(time_limit=1)
@@ -166,6 +183,30 @@ class OutcomesTest(unittest.TestCase):
         crashed, slow = crash.delay(), overrun.delay()
         self.assertRegex(self.ended(crashed.id, "failed")["error"], "^WorkerLostError: ")
         self.assertRegex(self.ended(slow.id, "failed")["error"], "^TimeLimitExceeded: ")
+
+    def test_task_that_keeps_killing_its_process_fails_with_its_result_and_errbacks(self) -> None:
+        last = chain(crash_late.s(rejections=LAST_ATTEMPT - 2).on_error(errback.s()), double.s()).delay()
+        first = last.parent
+
+        job = self.ended(first.id, "failed")
+        self.assertRegex(job["error"], "^WorkerLostError: .*SIGKILL")
+        self.assertEqual(job["attempts"], LAST_ATTEMPT)
+        self.assertIsInstance(first.result, WorkerLostError)
+        self.assertEqual(last.state, "FAILURE")
+        errors = [entry["error"] for entry in support.records(first.id) if entry["event"] == "errback"]
+        self.assertEqual(errors, ["WorkerLostError"])
+
+    def test_reject_requeues_beyond_the_last_attempt_but_a_death_does_not(self) -> None:
+        result = crash_late.delay(rejections=LAST_ATTEMPT)
+        self.assertEqual(self.ended(result.id, "failed")["attempts"], LAST_ATTEMPT + 1)
+        self.assertIsInstance(result.result, WorkerLostError)
+
+    def test_task_that_keeps_reaching_its_time_limit_fails(self) -> None:
+        result = crash_late.apply_async(kwargs={"rejections": LAST_ATTEMPT - 2, "hangs": True}, time_limit=1)
+        job = self.ended(result.id, "failed")
+        self.assertRegex(job["error"], "^TimeLimitExceeded: ")
+        self.assertLessEqual(job["attempts"], LAST_ATTEMPT)  # Celery 5.4 does not requeue it
+        self.assertIsInstance(result.result, TimeLimitExceeded)
 
     def test_expired_task_is_cancelled(self) -> None:
         result = double.apply_async((1,), countdown=0.2, expires=0.1)
