@@ -99,6 +99,7 @@ func TestManual_keepsReleasedAnchors(t *testing.T) {
 	released := map[string][]string{
 		"aws":        {"restore-a-pair"},
 		"celery":     {},
+		"clients":    {"workers"},
 		"dashboard":  {"the-page-of-a-job", "why-does-a-job-wait", "why-did-a-job-fail"},
 		"limits":     {"what-still-stalls"},
 		"operations": {"upgrade-a-pair", "on-call"},
@@ -107,6 +108,7 @@ func TestManual_keepsReleasedAnchors(t *testing.T) {
 			"before-you-upgrade", "upgrade-a-pair", "what-needs-both-nodes", "upgrade-on-aws", "roll-back",
 			"roll-back-on-aws", "releases", "upgrade-from-before-080", "roll-back-to-before-080",
 		},
+		"workers": {"offer-a-command-over-http"},
 	}
 	for name := range strings.FieldsSeq(alerts) {
 		released["alerts"] = append(released["alerts"], "workmanager"+name)

@@ -75,7 +75,7 @@ func TestDashboard_alertOffersToStartAWorker(t *testing.T) {
 	m.says("#forecast.bad", "No worker offers greet")
 	m.check("the alert's first button starts a worker", `document.querySelector("#forecast :is(.button, button)").innerText === "Start a worker"`)
 	m.click("Start a worker")
-	m.says("#kinds", "workmanager worker --kind greet")
+	m.says("#kinds", "No worker offers greet", "your application's worker")
 
 	m.call("operator", "PUT", m.lease("greet", "w1"), "")
 	m.open("#/")

@@ -5,6 +5,7 @@ package e2e
 import (
 	"archive/tar"
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"image"
 	"image/png"
@@ -198,8 +199,8 @@ func TestDashboard_screens(t *testing.T) {
 	m.fill("#command", `tr 'a-z ' "A-Z_"`+kb.Enter)
 	m.says("#runs", "tr 'a-z ' A-Z_", "0 of 2 completed", "no worker offers tr")
 	m.click("Start a worker")
-	m.says("#kinds", "workmanager worker --kind tr")
-	harness.Launch(t, "worker", append(append([]string{"env"}, m.shellEnv("mara")...), "bash", "-c", "exec "+m.text(".alone .line"))...)
+	m.says("#kinds", "No worker offers tr")
+	harness.Launch(t, "worker", append(append([]string{"env"}, m.shellEnv("mara")...), harness.Binary, "worker", "--kind", "tr", "--node", "https://"+m.node.Addr)...)
 	m.open("#/run/tr")
 	m.says("#run", "2 of 2 completed")
 	if got, want := m.download("Download 2 files"), map[string]string{"tr/one.txt.out": "A_B", "tr/two.txt.out": "C_D"}; !maps.Equal(got, want) {
@@ -336,6 +337,11 @@ func TestDashboard_userInputIsNotInterpreted(t *testing.T) {
 		m.call("operator", "PUT", lease+"/stderr", odd+strings.Repeat("W", 900))
 		m.call("operator", "DELETE", lease+"?reason="+q("\u202e"+markup+strings.Repeat("W", 90)+strings.Repeat("😀", 255)), "")
 	}
+
+	// Only a run's heartbeat shows that the kind is a program.
+	beat := api.RunHeartbeat{Run: markup, Invocation: "1", Kind: "sh", Program: "sh", Dir: markup, Total: 2, Failed: 2, Ended: true}
+	m.call("mara", "POST", "v1/runs/heartbeat", string(jobstest.Must(json.Marshal(beat))), "Content-Type", "application/json")
+
 	m.login("mara")
 	for _, page := range [][]string{
 		{"#/machines", "#offers", "sh"},            // first, since the node forgets the worker after a minute

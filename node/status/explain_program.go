@@ -208,7 +208,7 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 		if !hasNoFleet(&st.Fleet) {
 			addReason(e, "To run an application's handlers on the fleet, with --keys and --fleet-runs handlers or both: %s.", ec2.ServeCommand(v.Kind, v.Owner))
 		}
-		addReason(e, "To use your own worker: 'workmanager worker --kind %[1]s=COMMAND', 'workmanager worker --programs' or POST /v1/work/%[1]s.", v.Kind)
+		addReason(e, "To use your own worker: start your application's, or 'workmanager worker --kind %s=COMMAND'. /docs/workers has more ways.", v.Kind)
 	case unmetNeed(offers, needs) != "":
 		e.Text = fmt.Sprintf("Waiting: %s.", unmetNeed(offers, needs))
 	case limit != nil && (limit.isFull() || kind.AtLimit):

@@ -5,7 +5,7 @@ import { isPrivate, state } from "./store.js";
 import { jobsURL, kindURL, query, useData } from "./data.js";
 import { Pause, pauseOf } from "./actions.js";
 import { Schedules } from "./schedules.js";
-import { Badge, base, Card, curl, Line, nodeFlag, Problem, quote, Scroll, stateWord, text } from "./parts.js";
+import { Badge, base, Card, curl, Line, Problem, quote, Scroll, stateWord, text } from "./parts.js";
 
 /** Reports whether a kind has due program jobs that no worker may lease. */
 export const hasNoWorker = (k) => !isPrivate() && k.unserved > 0 && !k.paused;
@@ -72,15 +72,14 @@ export function KindStatus({ k }) {
   return html`<p class="sub status"><${Badge} look=${look} word=${word} /> ${text(notes.filter(Boolean).join(", "))}</p>`;
 }
 
-/** Says what to do about a kind whose jobs no worker may lease. */
+/** Says what to do about a kind whose jobs no worker may lease. It offers no command, since only the user knows the program. */
 export function NoWorker({ k }) {
   if (!hasNoWorker(k)) return null;
   if (k.workers.length) {
     return html`<div class="alone"><p><strong>No present worker may take ${plural(k.unserved, k.kind + " job")}.</strong> The page of a <a href=${jobsURL({ kind: k.kind, state: "queued" })}>queued job</a> says why.</p></div>`;
   }
-  const command = "workmanager worker --kind " + quote(k.kind) + (state.you.tokens ? "" : "=" + quote(k.kind)) + nodeFlag();
-  return html`<div class="alone"><p><strong>No worker offers ${k.kind}.</strong> Start <a href="docs/clients">your own worker</a>, or run a program of that name for each job${!state.you.tokens && " (without tokens, only for jobs without arguments)"}:</p>
-    <${Line} text=${command} what=${"the worker command for " + k.kind} /></div>`;
+  return html`<div class="alone"><p><strong>No worker offers ${k.kind}.</strong> Start <a href="docs/clients#workers">your application's worker</a>,
+    or a worker that runs <a href="docs/workers#offer-a-command-over-http">a command of your choice</a> for each job.</p></div>`;
 }
 
 /** Lets a line break between the words of a kind's name. */

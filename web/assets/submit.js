@@ -83,7 +83,9 @@ function shell(how, files, words, n) {
     const noGlob = /[[\]{}]/.test(names[0]) ? " -g" : "";
     return `${curl()}${noGlob} -T ${quote(names[0])} ${quote(`${base}/enqueue` + (words ? kindQuery(words) : "?iterations=" + count))}`;
   }
-  return words ? `workmanager run ${commandLine(names)} --node ${quote(base)} -- ${commandLine(words)}` : `workmanager enqueue ${commandLine(names)} -n ${count} --wait${nodeFlag()}`;
+
+  const flags = words ? ["--kind", words[0], ...words.slice(1).flatMap((arg) => ["--arg", arg])] : ["-n", String(count)];
+  return `workmanager enqueue ${commandLine([...names, ...flags])} --wait${nodeFlag()}`;
 }
 
 /** offered is a kind that has a worker. Without one, the form defaults to a hash job if the node can compute it.
@@ -183,7 +185,7 @@ export function Submit({ s, offered, isFolded }) {
     </form>
     <div class="same">
       <${Choice} label="Equivalent command" value=${how} set=${setHow} of=${[["cli", "Command line"], ["curl", "curl"]]} />
-      <${Line} text=${shell(how, files, !chain && (words ?? [offered ?? "gzip"]), n)} what="the equivalent command" />
+      <${Line} text=${shell(how, files, !chain && (words ?? ["KIND"]), n)} what="the equivalent command" />
     </div>`;
   if (!isFolded) return html`<${Card} id="submit" title="Submit jobs" aside=${type}>${form}<//>`;
   return html`<details class="card" id="submit" open=${files.length > 0}><summary>Submit jobs</summary><div class="head say">${type}</div>${form}</details>`;

@@ -19,9 +19,8 @@ function Attempts({ j }) {
       <${Track} of=${to - from} parts=${[[t.error ? "failed" : "done", seconds(t.at) - from, t.seconds]]} /><span class="num">${lasted(t.seconds)}</span></li>`)}</ol><//>`;
 }
 
-/** Reports whether a job names a program. A bare kind may as well be a function in the worker. The
- * name of a run has a suffix if the run was started with a command. */
-const isCommand = (j) => j.command && (j.command.length > 1 || j.files || j.local_only || j.run?.includes("~"));
+/** Reports whether a job's submitter has named a program, as hasKnownCommand does for "job get". A kind may name a handler instead. */
+const isCommand = (j) => j.command && (j.command[0] !== j.kind || j.dir || j.local_only);
 
 /** Returns a shell command that reproduces the job, or "" if its program or its input is unknown. The
  * output name comes from the job ID, to avoid overwriting a file. */

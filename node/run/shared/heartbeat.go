@@ -62,9 +62,9 @@ func (c *controller) Describe(beat *api.RunHeartbeat) {
 	}
 
 	// The dashboard needs the directory, the program and the stdin to show the command under "Reproduce locally".
-	beat.Dir = c.Dir.Path
+	// It takes a directory as the sign that the user has named a program.
 	if len(c.Config.Command) > 0 {
-		beat.Program = c.Config.Command[0]
+		beat.Dir, beat.Program = c.Dir.Path, c.Config.Command[0]
 	}
 	switch {
 	case c.Command.IsInputInArgs:

@@ -21,7 +21,7 @@ func (v *kindCommands) Set(s string) error {
 		return fmt.Errorf("invalid kind in %q: %w", jobs.Clip(s), err)
 	}
 	if strings.TrimSpace(line) == "" && found {
-		return fmt.Errorf("%q has no command; use %s='COMMAND', which reads the input from stdin, or just %s to run the program of that name", jobs.Clip(s), kind, kind)
+		return fmt.Errorf("%q has no command; use %s='COMMAND', which reads the input from stdin", jobs.Clip(s), kind)
 	}
 	if slices.ContainsFunc(v.list, func(k worker.Kind) bool { return k.Name == kind }) {
 		return fmt.Errorf("duplicate kind %s", kind)

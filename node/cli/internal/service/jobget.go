@@ -104,7 +104,7 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 		stderr = append(stderr[len(stderr)-stderrTailLines:], fmt.Sprintf("(last %d lines; all: workmanager job stderr %s)", stderrTailLines, j.ID+node))
 	}
 	field("stderr", stderr...)
-	hasRunCommand := j.Run != "" && len(d.Command) > 0
+	hasRunCommand := j.Run != "" && hasKnownCommand(&j, &d)
 	if in.Type != "" || hasRunCommand {
 		field("reproduce", reproduceCommand(&j, &d, node)...)
 		field("directory", d.Dir)
@@ -156,12 +156,13 @@ func reproduceCommand(j *api.Job, d *api.JobDetails, node string) []string {
 	return []string{command + " < /dev/null" + out}
 }
 
-// hasKnownCommand reports whether a job's command is known. A command that is just the job's kind may name a handler
-// rather than a program. It counts as known only if the job comes from a run that was started with a command. One sign
-// of that is a "~" suffix in the run's name.
+// hasKnownCommand reports whether a job's submitter has named a program. A command that begins with the job's kind may
+// name a handler instead. It counts only if it comes from a run's command line, which d.Dir and j.LocalOnly show.
 func hasKnownCommand(j *api.Job, d *api.JobDetails) bool {
-	isBareKind := len(d.Command) == 1 && d.Command[0] == j.Kind
-	return !isBareKind || d.Dir != "" || j.LocalOnly || strings.Contains(j.Run, "~")
+	if len(d.Command) == 0 {
+		return false
+	}
+	return d.Command[0] != j.Kind || d.Dir != "" || j.LocalOnly
 }
 
 func attemptLines(tries []jobs.Try) (lines []string) {

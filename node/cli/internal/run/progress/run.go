@@ -164,12 +164,20 @@ func (s *Run) Waiting(why string) {
 	}
 	if s.cfg.Elsewhere && !s.hasHinted && strings.Contains(why, "no worker offers") {
 		s.hasHinted = true
-		hint := "Start a worker on a machine that has the program:  workmanager worker --kind " + s.cfg.Kind
-		if s.cfg.Kind == "" {
-			hint = "Start a worker on another machine:  workmanager worker --programs"
-		}
-		s.pendingLines = append(s.pendingLines, hint)
+		s.pendingLines = append(s.pendingLines, workerHint(s.cfg))
 	}
+}
+
+// workerHint says how to start a worker for a run. It never takes the kind for a program.
+func workerHint(cfg *run.Config) string {
+	const start = "Start a worker on another machine:  workmanager worker "
+	switch {
+	case len(cfg.Command) == 0:
+		return start + "--kind " + cfg.Kind + "=COMMAND"
+	case cfg.Kind == cfg.Command[0]:
+		return start + "--kind " + cfg.Kind
+	}
+	return start + "--programs"
 }
 
 // Ended records the final result of one input.

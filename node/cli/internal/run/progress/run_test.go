@@ -382,6 +382,20 @@ func TestRun_logsEachWaitReasonOnce(t *testing.T) {
 	}
 }
 
+func TestWorkerHint_neverTakesTheKindForAProgram(t *testing.T) {
+	for _, tc := range []struct{ kind, command, want string }{
+		{"export", "", "--kind export=COMMAND"},
+		{"export", "gzip -9", "--programs"},
+		{"gzip", "gzip -9", "--kind gzip"},
+		{"", "gzip -9", "--programs"},
+	} {
+		got := workerHint(&run.Config{Kind: tc.kind, Command: strings.Fields(tc.command)})
+		if !strings.HasSuffix(got, "workmanager worker "+tc.want) {
+			t.Errorf("kind %q, command %q: got %q, want %s", tc.kind, tc.command, got, tc.want)
+		}
+	}
+}
+
 func BenchmarkRun_events(b *testing.B) {
 	s := &Run{count: runProgress{running: map[int]runningJob{}}}
 	for n := range 64 {
