@@ -9,6 +9,7 @@
 //	worker.go         Work, and its Options
 //	registered.go     Registered, and the choice of a sandbox
 //	scheduler.go      assigns cores and memory to jobs
+//	oom.go            withholds a slot after a job was killed for lack of memory
 //	lease.go          Drive; workerlease.go batches renewals and reports
 //	job.go            runs one job: its command, environment and exit code
 //	snooze.go         the time for which a program snoozes its job

@@ -82,6 +82,11 @@ func (h *fakeHandler) handle(job handlerwire.Frame, input []byte) {
 		fmt.Println("last words")
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 		return
+	case "crash-once": // unless a file exists, which it creates
+		if os.Mkdir(arg, 0o700) == nil {
+			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+			return
+		}
 	case "hang":
 		return
 	case "obey":

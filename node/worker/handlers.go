@@ -122,7 +122,7 @@ func (w *programWorker) awaitHandlers(leasing context.Context) bool {
 }
 
 // attemptHandler is like programWorker.attempt, but for a job that goes to a handler process.
-func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, job *client.Taken) (*exec.Result, error) {
+func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, job *client.Taken, onCrash func(*exec.Crash)) (*exec.Result, error) {
 	if err := w.checkAllowed(kind, &job.Leased); err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, 
 	workDir, _ := w.space.current()
 	log := new(command.Tail)
 	defer relayLog(ctx, job.Lease, log)()
-	handlerJob := &handler.Job{Leased: &job.Leased, Input: input, TempDir: workDir, Log: log}
+	handlerJob := &handler.Job{Leased: &job.Leased, Input: input, TempDir: workDir, Log: log, OnCrash: onCrash}
 	result, err := w.handlers.Run(ctx, leasing, handlerJob)
 	if !handlerJob.IsStarted {
 		job.Lease.SetUnstarted()

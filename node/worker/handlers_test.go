@@ -39,7 +39,7 @@ func startHandlers(t *testing.T, c *client.Client, slots int, h Handlers) *testW
 	}
 	return startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
 		cfg.Cores = slots
-		return workWithHandlers(ctx, cfg, c, h, Options{})
+		return workWithHandlers(ctx, cfg, c, h, Options{oomKills: func() int64 { return 0 }}) // whatever happens on this machine
 	})
 }
 

@@ -56,10 +56,12 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 			return nil, fmt.Errorf("%w: %w", exec.ErrRelease, err)
 		}
 		start := time.Now()
+		oom := w.watchOOM(job, t)
 		if w.handlers != nil {
-			result, err = w.attemptHandler(ctx, leasing, kind, job)
+			result, err = w.attemptHandler(ctx, leasing, kind, job, oom.recordCrash)
 		} else {
 			result, err = w.attempt(ctx, s, kind, job)
+			oom.recordCrash(exec.CrashOf(result, err))
 		}
 		if errors.Is(err, client.ErrFileUnavailable) {
 			err = fmt.Errorf("%w: %w", exec.ErrRelease, err)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"workmanager/node/internal/exec"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -54,6 +55,8 @@ type scheduler struct {
 	held   int            // leased jobs that have not been reported
 	ended  int            // held jobs that have freed their slots
 
+	withheld map[*exec.Crash]int // the cores that stay unused because of each crash
+
 	evicted    int // jobs that evict has removed from the queue, and that have not been reported
 	generation int // increases when a job has waited too long for a slot
 
@@ -88,7 +91,10 @@ type reservation struct {
 }
 
 func newScheduler(resources client.Needs, targets func() int, newSlot func() *slot) *scheduler {
-	return &scheduler{resources: resources, size: resources.Cores, targets: targets, prefetchTime: prefetchTime, newSlot: newSlot, wake: make(chan struct{}, 1), jobCores: 1}
+	return &scheduler{
+		resources: resources, size: resources.Cores, targets: targets, prefetchTime: prefetchTime, newSlot: newSlot,
+		wake: make(chan struct{}, 1), jobCores: 1, withheld: map[*exec.Crash]int{},
+	}
 }
 
 // resize limits the cores in use, so that a worker leases jobs only for its ready handler processes.
@@ -97,6 +103,38 @@ func (s *scheduler) resize(cores int) {
 	defer s.mu.Unlock()
 	s.size = cores
 	s.dispatch()
+}
+
+// withhold leaves the cores of the running job t unused for withholdTime, and returns how many remain. It does nothing
+// and returns false if t runs alone, if no core would remain, or if the crash has cost a slot already.
+func (s *scheduler) withhold(t *reservation, crash *exec.Crash) (remaining int, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	remaining = s.allowedCores() - t.cores
+	if s.cores == t.cores || remaining < 1 || s.withheld[crash] > 0 {
+		return 0, false
+	}
+
+	s.withheld[crash] = t.cores
+	time.AfterFunc(withholdTime, func() { s.restore(crash) })
+	return remaining, true
+}
+
+// restore returns to use the cores that are withheld because of crash, if any.
+func (s *scheduler) restore(crash *exec.Crash) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.withheld, crash)
+	s.dispatch()
+}
+
+// allowedCores returns the number of cores that are not withheld. s.mu is held.
+func (s *scheduler) allowedCores() int {
+	n := s.resources.Cores
+	for _, cores := range s.withheld {
+		n -= cores
+	}
+	return n
 }
 
 // prefetchCount returns how many jobs to lease beyond the free cores. s.mu is held.
@@ -115,7 +153,8 @@ func (s *scheduler) nextRequest() request {
 	if s.evicted > 0 {
 		return request{}
 	}
-	ahead, free := s.prefetchCount(), (s.size-s.cores+s.jobCores-1)/s.jobCores
+	size := min(s.size, s.allowedCores())
+	ahead, free := s.prefetchCount(), (size-s.cores+s.jobCores-1)/s.jobCores
 	maxRequests := min(s.targets(), s.resources.Cores) // one slot keeps the order, which concurrent responses could swap
 	if s.isUnbatched {
 		maxRequests = s.resources.Cores
@@ -195,7 +234,8 @@ func (s *scheduler) dispatch() {
 	for len(s.queue) > 0 {
 		t := s.queue[0]
 		lacksMemory := s.resources.Memory > 0 && s.memory+t.memory > s.resources.Memory
-		if s.cores+t.cores > s.size || lacksMemory {
+		allowed := max(s.allowedCores(), t.cores) // a job that needs withheld cores runs alone
+		if s.cores+t.cores > min(s.size, allowed) || lacksMemory {
 			break
 		}
 		s.cores += t.cores

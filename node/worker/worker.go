@@ -51,6 +51,8 @@ type Options struct {
 	AllowArgs bool
 	// SnoozeExit, if not 0, is the exit code with which a program snoozes its job.
 	SnoozeExit int
+
+	oomKills func() int64 // for tests; replaces exec.OOMKills
 }
 
 // Work runs jobs of the given kinds, in one slot per core, until ctx is done or a timeout of cfg
@@ -121,6 +123,7 @@ type programWorker struct {
 	nodes     *workloop.Reachability
 	space     workspace
 	scheduler *scheduler
+	oomKills  oomCounter
 	reporter  *batch.Batcher[client.OwnReport, error]
 	renewer   renewer
 	rotation  *workloop.Rotation
@@ -139,6 +142,11 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	w.scheduler = newScheduler(resources, w.rotation.Len, w.newSlot)
 	w.scheduler.prefetchTime = cmp.Or(w.prefetchTime, prefetchTime)
 	defer w.scheduler.closeIdle(0)
+
+	w.oomKills.read = exec.OOMKills
+	if w.options.oomKills != nil {
+		w.oomKills.read = w.options.oomKills
+	}
 
 	w.reporter = &batch.Batcher[client.OwnReport, error]{
 		MaxSize:  client.MaxOwnBatch,

@@ -49,6 +49,22 @@ func (f *Failure) Unwrap() []error {
 	return errs
 }
 
+// Crash describes a process that has failed, and that its Executor did not stop.
+type Crash struct {
+	Exit
+	Jobs int // how many jobs the process was running
+}
+
+// CrashOf returns the Crash of a process with one job, from the results of Execute. It returns nil if the process
+// has succeeded, or was ended by its context, its timeout or another limit.
+func CrashOf(r *Result, err error) *Crash {
+	f, ok := errors.AsType[*Failure](err)
+	if !ok || f.Cause == Permanent || r.TimedOut {
+		return nil
+	}
+	return &Crash{Exit: r.Exit, Jobs: 1}
+}
+
 // WithoutQuote returns the text of an error without the line that it quotes from the program's stderr.
 func WithoutQuote(err error) string {
 	failed, ok := errors.AsType[*joberr.Failed](err)

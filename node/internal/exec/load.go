@@ -64,6 +64,15 @@ func availableMemory(root fs.FS) (int64, error) {
 	return available, nil
 }
 
+// OOMKills returns how many processes the kernel has killed for lack of memory, in any cgroup, or 0 if unknown.
+func OOMKills() int64 { return oomKills(os.DirFS("/")) }
+
+func oomKills(root fs.FS) int64 {
+	text, _ := fs.ReadFile(root, "proc/vmstat") // only Linux has it
+	n, _ := numberAfter(string(text), "\noom_kill ")
+	return n
+}
+
 // numberAfter returns the integer that follows a label in text.
 func numberAfter(text, label string) (n int64, ok bool) {
 	_, rest, _ := strings.Cut(text, label)

@@ -27,6 +27,9 @@ type Job struct {
 	Log *command.Tail
 	// IsStarted is set by Pool.Run if a process may have called the job's handler.
 	IsStarted bool
+	// OnCrash is called by Pool.Run if the job's process crashes, unless the pool has killed it. The jobs of a shared
+	// process get the same pointer.
+	OnCrash func(*exec.Crash)
 }
 
 func (j *Job) info() *handlerwire.JobInfo {
@@ -46,6 +49,7 @@ type outcome struct {
 	mediaType string
 	err       error
 	traceback []byte
+	crash     *exec.Crash // see process.crash
 
 	isUnstarted bool // the job was cancelled while it waited for its handler to begin
 }

@@ -210,6 +210,9 @@ func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error)
 			continue
 		}
 		job.IsStarted = job.IsStarted || !o.isUnstarted
+		if o.crash != nil {
+			job.OnCrash(o.crash)
+		}
 		if isShared && errors.Is(o.err, errCrashed) {
 			needsExclusive = true
 			continue

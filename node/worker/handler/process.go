@@ -43,7 +43,8 @@ type process struct {
 	hello chan handlerwire.Frame // receives one frame
 	ended chan struct{}          // closed when the process and its children are gone
 	// These are valid after ended is closed.
-	err        error // why the process has ended; not nil
+	err        error       // why the process has ended; not nil
+	crash      *exec.Crash // nil if the process has exited with 0, or kill has ended it
 	hasReadJob bool
 
 	writeMu sync.Mutex // guards writer, socket.Write and call.offset; taken before mu
@@ -135,6 +136,7 @@ func (p *process) execute(ctx context.Context, c command.Command) error {
 	c.Grace = command.NoGrace // the process has already had its grace period, after a cancel frame or end of file
 	result, err := p.executor.Execute(ctx, exec.Spec{Command: c})
 	result.Close()
+	p.crash = exec.CrashOf(result, err)
 	if err == nil {
 		return errExited
 	}
@@ -145,9 +147,14 @@ func (p *process) execute(ctx context.Context, c command.Command) error {
 func (p *process) finishCalls(consumed int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.crash != nil {
+		p.crash.Jobs = len(p.calls)
+	}
+
 	for _, c := range p.calls {
 		if c.offset < consumed {
 			c.outcome = crashOutcome(c.job, p.err)
+			c.crash = p.crash
 		} else {
 			c.err = errUnread
 		}
