@@ -168,7 +168,7 @@ func (s *Run) Waiting(why string) {
 	}
 }
 
-// workerHint says how to start a worker for a run. It never takes the kind for a program.
+// workerHint returns the advice to start a worker for a run. It never takes the kind for a program.
 func workerHint(cfg *run.Config) string {
 	const start = "Start a worker on another machine:  workmanager worker "
 	switch {
