@@ -124,7 +124,7 @@ func (w *workerPool) run() {
 		}
 		w.sleep(poolTick)
 		for _, n := range w.nodes() {
-			w.require(n.tasks.Workers.SetAside() == 0, "%s has set a healthy worker aside", n)
+			w.require(len(n.tasks.Workers.SetAside()) == 0, "%s has set a healthy worker aside", n)
 		}
 	}
 	for i, j := range w.work {

@@ -176,7 +176,7 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 	}
 	var excluded []string
 	if r.cfg.Exclusions != nil {
-		excluded = r.cfg.Exclusions(v.Job, t, program != nil)
+		excluded = r.cfg.Exclusions(ctx, v.Job, t, program != nil)
 	}
 	e.Reasons = append(e.Reasons, excluded...)
 	var otherOwners []string

@@ -1,0 +1,73 @@
+//go:build !race
+
+package pairtest
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/tasks"
+	"workmanager/node/tasks/taskstest"
+)
+
+// TestThrottle_atAPair is the part of the matrix in node/tasks in which each node sees only some of the failures.
+//
+// Guarantee: failing-jobs.
+func TestThrottle_atAPair(t *testing.T) {
+	tier.Long(t)
+	for seed := range uint64(tier.Repeats(1, 2)) {
+		for _, load := range pairLoads(seed) {
+			t.Run(fmt.Sprint(load.Name, ",seed", seed), func(t *testing.T) {
+				t.Parallel()
+				err := runVirtualPair(t, int(seed), func(p *virtualPair) {
+					site := taskstest.Site{Nodes: []*tasks.Tasks{p.x.tasks, p.y.tasks}, Now: time.Now, Sleep: p.sleep}
+					load.Check(p.t, site, seed, pairBounds[load.Name])
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+	}
+}
+
+// pairBounds leave room for the order of goroutines, which no seed fixes.
+var pairBounds = map[string]taskstest.Bounds{
+	"apart,r0":             {Failed: 24, Took: 330, NamedAt: 120},
+	"apart,r2":             {Took: 350, NamedAt: 120},
+	"apart,trickle,r0":     {Failed: 20, Took: 330, NamedAt: 240},
+	"both,r0":              {Failed: 65, Took: 330}, // even a probe's report goes to a random node
+	"both,r2":              {Took: 350, NamedAt: 240},
+	"both,restartsOnce,r2": {Failed: 8, Took: 350, NamedAt: 270},
+	"badRun":               {Took: 30},
+	"90%":                  {Took: 280},
+	"outage,r10":           {Took: 280},
+}
+
+func pairLoads(seed uint64) []taskstest.Load {
+	const forever, second = 24 * time.Hour, time.Second
+	type workers = []taskstest.Worker
+	apart := workers{{Slots: 4, Node: 1}, {Slots: 4, BrokenUntil: forever}}
+	both := workers{{Slots: 4, Node: taskstest.AnyNode}, {Slots: 4, Node: taskstest.AnyNode, BrokenUntil: forever}}
+	restarted := slices.Clone(both)
+	restarted[1].RestartAt = 30 * second
+	healthy := workers{{Slots: 4}, {Slots: 4, Node: 1}}
+
+	backlog := taskstest.Inputs(seed, 120, 0, 10*second, 0)
+	badRun := slices.Concat(taskstest.Inputs(seed, 1000, 0, second, 1), taskstest.Inputs(seed, 20, 0, second, 0))
+	stream := taskstest.Inputs(seed, 200, second, 4*second, 0)
+	return []taskstest.Load{
+		{Name: "apart,r0", Workers: apart, Inputs: backlog},
+		{Name: "apart,r2", Workers: apart, Inputs: backlog, Retries: 2},
+		{Name: "apart,trickle,r0", Workers: apart, Inputs: taskstest.Inputs(seed, 60, 5*second, second/10, 0)},
+		{Name: "both,r0", Workers: both, Inputs: backlog},
+		{Name: "both,r2", Workers: both, Inputs: backlog, Retries: 2},
+		{Name: "both,restartsOnce,r2", Workers: restarted, Inputs: backlog, Retries: 2},
+		{Name: "badRun", Workers: healthy, Inputs: badRun},
+		{Name: "90%", Workers: healthy, Inputs: taskstest.Inputs(seed, 1000, 0, 15*second, 0.9)},
+		{Name: "outage,r10", Workers: healthy, Inputs: stream, Retries: 10, OutageFrom: 30 * second, OutageUntil: 150 * second},
+	}
+}

@@ -1,0 +1,205 @@
+package tasks
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// This file throttles a broken worker. One that fails at once is always free and would take most jobs, so protecting
+// only the retries cannot keep up. A worker that has failed far more often in a row than another gets single jobs as
+// probes, at growing intervals, until one succeeds.
+//
+// A new name inherits nothing, or a replacement would idle beside last retries. So a restart that cures nothing fails a few
+// more attempts. Probes are jobs that have not failed yet, if there are any, so that those attempts are not the last.
+
+const (
+	// minProbeInterval and maxProbeInterval bound the time from a failure to the next probe. The fleet's idle timeout
+	// beside a backlog must be longer, or it would replace a throttled worker again and again; see ec2.Plan.
+	minProbeInterval = time.Second
+	maxProbeInterval = time.Minute
+	// Unless another worker succeeds, a throttle lasts for twice the usual duration of a job: at least minPatience, and
+	// firstPatience if no job of the kind has succeeded yet.
+	minPatience   = time.Minute
+	firstPatience = 15 * time.Minute
+)
+
+// probeInterval doubles with each failed probe.
+func probeInterval(failedProbes int) time.Duration {
+	const maxDoublings = 10 // prevents an overflow
+	return min(minProbeInterval<<min(failedProbes, maxDoublings), maxProbeInterval)
+}
+
+// rivalsKey is the key under which a chooser caches the result of findRivals.
+type rivalsKey struct {
+	recordKey
+	needs       jobs.Needs
+	includePeer bool
+}
+
+// rivals describes the other active workers that can take a job.
+type rivals struct {
+	exist          bool
+	fewestFailures int // the length of their shortest streak
+}
+
+// declinedJob is a job that a throttled worker has declined in a search that gave it no job of that kind.
+type declinedJob struct {
+	job *store.ReadyJob
+	at  time.Time
+}
+
+func (d declinedJob) isExpired(now time.Time) bool { return now.Sub(d.at).Abs() >= minProbeInterval }
+
+// throttleOf reports whether a worker gets only probes of jobs like j, and returns a copy of its record if it is an outlier.
+func (c *chooser) throttleOf(ctx context.Context, worker string, j *store.ReadyJob) (r *record, isThrottled bool) {
+	ws := c.workers
+	if r = ws.outlierRecord(recordKeyOf(worker, j.Owner, j.Kind, &j.Task)); r == nil {
+		return nil, false
+	}
+
+	// The jobs may be at fault, while the other workers are too busy to show it.
+	usualDuration := time.Duration(ws.taskTable.Kind(j.Kind).Seconds * float64(time.Second))
+	patience := max(cmp.Or(2*usualDuration, firstPatience), minPatience)
+	if r.evidence == unconfirmed && c.since(r.since) > patience {
+		return r, false
+	}
+
+	others := c.findRivals(ctx, worker, j, r.evidence)
+	return r, others.exist && r.isOutlier(others.fewestFailures)
+}
+
+// outlierRecord returns a copy of a record that may justify a throttle, or nil.
+func (ws *Workers) outlierRecord(key recordKey) *record {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if r := ws.records[key]; r.isOutlier(0) {
+		return new(*r)
+	}
+	return nil
+}
+
+// findRivals returns the rivals of a worker for jobs like j, given the evidence against it.
+func (c *chooser) findRivals(ctx context.Context, worker string, j *store.ReadyJob, e evidence) rivals {
+	// The peer's idle workers count only while they may still take the job. Otherwise both nodes could throttle theirs.
+	ws := c.workers
+	includePeer := j.IsNewerThan(ws.taskTable.LeaseTime().Add(-activeWindow))
+	key := rivalsKey{recordKeyOf(worker, j.Owner, j.Kind, &j.Task), j.Task.Needs, includePeer}
+	if known, isKnown := c.rivals[key]; isKnown {
+		return known
+	}
+
+	// The failures of a submitter are not recorded, so it counts only after a success.
+	similar := &store.ReadyJob{Kind: j.Kind, Owner: j.Owner, Task: j.Task}
+	similar.Task.Tries = nil
+	found := rivals{exist: e != unconfirmed && c.bestSubmitter(similar) < rankFailing}
+
+	c.eachActiveWorker(ctx, similar, includePeer, func(other string) bool {
+		if other == worker {
+			return true
+		}
+		failures := 0
+		if r := ws.records[recordKeyOf(other, j.Owner, j.Kind, &j.Task)]; r != nil {
+			failures = r.failures
+		}
+		if !found.exist || failures < found.fewestFailures {
+			found = rivals{true, failures}
+		}
+		return found.fewestFailures > 0
+	})
+
+	if c.rivals == nil {
+		c.rivals = map[rivalsKey]rivals{}
+	}
+	c.rivals[key] = found
+	return found
+}
+
+// probeVerdict is how suitable a job is as a probe for a worker, from best to worst.
+type probeVerdict int
+
+const (
+	notThrottled probeVerdict = iota
+	goodProbe
+	poorProbe // the job has failed before, so the worker gets it only for want of a good probe
+	noProbe   // it is the job's last retry
+	probeNotDue
+)
+
+func (c *chooser) judgeProbe(ctx context.Context, worker string, j *store.ReadyJob) probeVerdict {
+	r, isThrottled := c.throttleOf(ctx, worker, j)
+	switch {
+	case !isThrottled:
+		return notThrottled
+	case c.now.Before(r.probeAt):
+		return probeNotDue
+	case isLastRetry(&j.Task):
+		return noProbe
+	case j.Task.Failures > 0:
+		return poorProbe
+	}
+	return goodProbe
+}
+
+// recordDeclined notes that a request has declined j, since its worker's next probe is not due.
+func (c *chooser) recordDeclined(q *jobs.LeaseQuery, j *store.ReadyJob) {
+	ws := c.workers
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.declined[workerKey{j.Kind, q.Owner, q.Worker}] = declinedJob{j, c.now}
+}
+
+// excludeThrottledKinds removes from q the kinds of which its worker has just declined every job, and would decline the last
+// of them again. It reports whether there are any. Otherwise each of the worker's requests would read a thousand rows.
+func (c *chooser) excludeThrottledKinds(ctx context.Context, q *jobs.LeaseQuery) bool {
+	ws := c.workers
+	ws.mu.Lock()
+	hasDeclined := len(ws.declined) > 0
+	ws.mu.Unlock()
+	if !hasDeclined {
+		return false
+	}
+
+	listed := *q
+	ws.catalog.listKinds(&listed)
+	kept := slices.DeleteFunc(slices.Clone(listed.Kinds), func(kind string) bool {
+		ws.mu.Lock()
+		d := ws.declined[workerKey{kind, q.Owner, q.Worker}]
+		ws.mu.Unlock()
+		return d.job != nil && !d.isExpired(c.now) && c.judgeProbe(ctx, q.Worker, d.job) == probeNotDue
+	})
+	if len(kept) == len(listed.Kinds) {
+		return false
+	}
+	q.Kinds = kept
+	return true
+}
+
+// recordGrant notes that j is chosen for a request. A probe that outlasts the failed attempts is a good sign, so the next
+// one does not wait for its end, and the intervals start anew.
+func (c *chooser) recordGrant(ctx context.Context, q *jobs.LeaseQuery, j *store.ReadyJob) {
+	_, isThrottled := c.throttleOf(ctx, q.Worker, j)
+
+	ws := c.workers
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	delete(ws.declined, workerKey{j.Kind, q.Owner, q.Worker})
+	r := ws.records[recordKeyOf(q.Worker, j.Owner, j.Kind, &j.Task)]
+	if !r.isOutlier(0) {
+		return
+	}
+	if !isThrottled { // the others fail too, or have left
+		r.resetProbes()
+		return
+	}
+
+	if r.isProbing && ws.holders.running[q.Worker] > 0 { // without a lease, the probe's failure was reported to the peer
+		r.resetProbes()
+	}
+	r.isProbing = true
+	r.probeAt = c.now.Add(min(max(2*r.failsIn, minProbeInterval), maxProbeInterval))
+}
