@@ -14,7 +14,7 @@ type HandOff struct {
 // NewSearchFor returns a search that finds only the job of an order, which is not stored yet. Its queries must name the
 // job's kind and no other.
 func (s *TaskTable) NewSearchFor(o *jobs.Order) *Search {
-	j := &ReadyJob{ID: o.ID, Kind: o.Action.Kind, Owner: o.Owner, Task: newTask(o), priority: o.Priority}
+	j := &ReadyJob{ID: o.ID, Kind: o.Action.Kind, Owner: o.Owner, Task: newTask(o), CreatedAt: s.LeaseTime(), priority: o.Priority}
 	search := s.NewSearch(1)
 	for _, sc := range []readyScope{{kind: j.Kind}, {j.Kind, j.Owner}} {
 		c := readyClass{readyScope: sc, class: o.Needs.Class()}

@@ -87,7 +87,7 @@ func (ws *Workers) outlierRecord(key recordKey) *record {
 func (c *chooser) findRivals(ctx context.Context, worker string, j *store.ReadyJob, e evidence) rivals {
 	// The peer's idle workers count only while they may still take the job. Otherwise both nodes could throttle theirs.
 	ws := c.workers
-	includePeer := j.IsNewerThan(ws.taskTable.LeaseTime().Add(-activeWindow))
+	includePeer := c.since(laterTime(j.CreatedAt, j.Task.ReadyAt)) < activeWindow
 	key := rivalsKey{recordKeyOf(worker, j.Owner, j.Kind, &j.Task), j.Task.Needs, includePeer}
 	if known, isKnown := c.rivals[key]; isKnown {
 		return known
@@ -102,10 +102,7 @@ func (c *chooser) findRivals(ctx context.Context, worker string, j *store.ReadyJ
 		if other == worker {
 			return true
 		}
-		failures := 0
-		if r := ws.records[recordKeyOf(other, j.Owner, j.Kind, &j.Task)]; r != nil {
-			failures = r.failures
-		}
+		failures := ws.records[recordKeyOf(other, j.Owner, j.Kind, &j.Task)].streakLength()
 		if !found.exist || failures < found.fewestFailures {
 			found = rivals{true, failures}
 		}
@@ -126,8 +123,7 @@ const (
 	notThrottled probeVerdict = iota
 	goodProbe
 	poorProbe // the job has failed before, so the worker gets it only for want of a good probe
-	noProbe   // it is the job's last retry
-	probeNotDue
+	noProbe   // no probe is due, or it is the job's last retry
 )
 
 func (c *chooser) judgeProbe(ctx context.Context, worker string, j *store.ReadyJob) probeVerdict {
@@ -136,8 +132,8 @@ func (c *chooser) judgeProbe(ctx context.Context, worker string, j *store.ReadyJ
 	case !isThrottled:
 		return notThrottled
 	case c.now.Before(r.probeAt):
-		return probeNotDue
-	case isLastRetry(&j.Task):
+		return noProbe
+	case isLastRetry(&j.Task) && c.now.Sub(r.failedAt) < maxDeferral: // after that long, the worker may have been repaired
 		return noProbe
 	case j.Task.Failures > 0:
 		return poorProbe
@@ -145,12 +141,17 @@ func (c *chooser) judgeProbe(ctx context.Context, worker string, j *store.ReadyJ
 	return goodProbe
 }
 
-// recordDeclined notes that a request has declined j, since its worker's next probe is not due.
+// recordDeclined notes that the throttle has kept j from a request.
 func (c *chooser) recordDeclined(q *jobs.LeaseQuery, j *store.ReadyJob) {
 	ws := c.workers
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.declined[workerKey{j.Kind, q.Owner, q.Worker}] = declinedJob{j, c.now}
+
+	// Beside only last retries the worker fails no more, and would get many at once if its record had expired.
+	if r := ws.records[recordKeyOf(q.Worker, j.Owner, j.Kind, &j.Task)]; r != nil && r.evidence != unconfirmed {
+		r.at = c.now
+	}
 }
 
 // excludeThrottledKinds removes from q the kinds of which its worker has just declined every job, and would decline the last
@@ -170,7 +171,7 @@ func (c *chooser) excludeThrottledKinds(ctx context.Context, q *jobs.LeaseQuery)
 		ws.mu.Lock()
 		d := ws.declined[workerKey{kind, q.Owner, q.Worker}]
 		ws.mu.Unlock()
-		return d.job != nil && !d.isExpired(c.now) && c.judgeProbe(ctx, q.Worker, d.job) == probeNotDue
+		return d.job != nil && !d.isExpired(c.now) && c.judgeProbe(ctx, q.Worker, d.job) == noProbe
 	})
 	if len(kept) == len(listed.Kinds) {
 		return false

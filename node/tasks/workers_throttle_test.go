@@ -99,3 +99,14 @@ func TestThrottle_newVersionOfTheHandlersIsProbedAtOnce(t *testing.T) {
 	f.step()
 	f.want("leases of the new version", len(f.askMany("bad", time.Hour)), 1)
 }
+
+func TestThrottle_noRetryWaitsForAThrottledWorker(t *testing.T) {
+	f := start(t)
+	f.setAside("bad", "good")
+	defer f.HoldRequest("bad", "")()
+
+	f.order(jobs.Order{ID: jobs.ID{1}, Retries: 2})
+	f.mustEnd(f.ask("good", time.Hour), "flaky")
+	f.advance(2 * time.Second)
+	f.want("leases of the retry", len(f.askMany("good", time.Hour)), 1)
+}
