@@ -140,6 +140,10 @@ const (
 // Rules for a node that stops or returns. They have no constants, which would be supported API for ever.
 //
 //	R1  a node that shuts down first finishes its open lease rounds and pulls, and the peer's pulls of its results
+//	R1b it begins no further pull
+//	R1c it reserves no further result for the peer's pulls
+//	R1d it begins no commit of a lease once its hand-over has begun
+//	R1e its hand-over waits for the commits of leases that have begun
 //	R2  after a start or a pause, a node is behind until its peer has echoed a new ack token
 //	R2b the peer echoes that token only after the lease rounds and pulls that it had begun
 //	R2c the peer takes over no hash job while it is about to echo that token

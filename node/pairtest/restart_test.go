@@ -3,7 +3,10 @@
 package pairtest
 
 import (
+	"cmp"
 	"context"
+	"io"
+	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -11,15 +14,20 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	peersync "workmanager/sync"
+	"workmanager/web/api"
 )
 
 // The rules of jobs/rulenames.go that have no constant there.
 const (
-	ruleFinishBeforeStop   = "R1"
-	ruleRejoin             = "R2"
-	ruleEchoAfterDecisions = "R2b"
-	ruleRejoiningKeepsJobs = "R2c"
-	ruleWithholdAfterPause = "R3"
+	ruleFinishBeforeStop     = "R1"
+	ruleNoPullDuringStop     = "R1b"
+	ruleNoHoldDuringStop     = "R1c"
+	ruleNoLeaseAfterHandOver = "R1d"
+	ruleHandOverAwaitsLease  = "R1e"
+	ruleRejoin               = "R2"
+	ruleEchoAfterDecisions   = "R2b"
+	ruleRejoiningKeepsJobs   = "R2c"
+	ruleWithholdAfterPause   = "R3"
 )
 
 // Guarantee: restarts.
@@ -36,6 +44,30 @@ var restartScenarios = []scenario{
 	{name: "a shutdown waits for the peer's pull of its results", run: func(p *virtualPair) {
 		p.x.stopDuringPullAt(p.y)
 	}, mutants: []string{ruleFinishBeforeStop}},
+
+	{name: "a node that hands over begins no pull", run: func(p *virtualPair) {
+		p.x.pullDuringHandOverAt(p.x)
+	}, mutants: []string{ruleNoPullDuringStop}},
+
+	{name: "a node that hands over reserves no result for the peer's pull", run: func(p *virtualPair) {
+		p.x.pullDuringHandOverAt(p.y)
+	}, mutants: []string{ruleNoHoldDuringStop}},
+
+	{name: "a claim that is answered after the hand-over gives no lease", run: func(p *virtualPair) {
+		arbiter, other := p.arbiter()
+		j := arbiter.submitNew()
+		p.settle()
+		arbiter.blockResponses(claimRoute)
+		other.stopDuringLease(j, arbiter.unblock)
+	}, mutants: []string{ruleNoLeaseAfterHandOver}},
+
+	{name: "a hand-over waits for the slow commit of a lease", run: func(p *virtualPair) {
+		arbiter, _ := p.arbiter()
+		j := arbiter.submitNew()
+		p.settle()
+		isLeased := arbiter.stopDuringLease(j, arbiter.holdCommit())
+		p.require(isLeased, "%s has not answered the lease", arbiter)
+	}, mutants: []string{ruleHandOverAwaitsLease}},
 
 	{name: "a shutdown abandons no claim", run: func(p *virtualPair) {
 		arbiter, other := p.arbiter()
@@ -252,6 +284,77 @@ func (n *virtualNode) stopDuringPullAt(delivering *virtualNode) {
 	p.await("the peer takes over", func() bool { return n.peer.pair.MayTakeOver() != "" })
 	p.require(len(n.peer.consume(1, "second")) == 0, "the result was delivered twice")
 	n.start()
+}
+
+// pullDuringHandOverAt shuts n down, and requires that its result is delivered once although a node begins a pull during
+// the hand-over. At n, that is a request which the API admitted just before the signal.
+func (n *virtualNode) pullDuringHandOverAt(delivering *virtualNode) {
+	p := n.p
+	n.enqueueChain(1, 0, 0)
+	p.settle()
+
+	// The hand-over lasts until the peer has confirmed this job.
+	n.blockRequests(feedRoute)
+	_, err := n.queue.Enqueue(p.ctx, []jobs.Job{jobstest.Fresh(p.t, 2, 0)}, jobs.AckLocal)
+	p.must(err)
+	p.pending.Go(n.stop)
+	p.sleep(time.Millisecond)
+
+	first, err := delivering.queue.HandOut(p.ctx, 1, "")
+	if jobs.CodeOf(err) != jobs.CodeStopping {
+		p.must(err)
+		defer first.Settle(true)
+	}
+	n.unblock()
+	n.shutDown()
+
+	p.await("the peer takes over", func() bool { return n.peer.pair.MayTakeOver() != "" })
+	deliveries := len(first.Results) + len(n.peer.consume(1, ""))
+	p.require(deliveries == 1, "the result was delivered %d times", deliveries)
+	n.start()
+}
+
+// stopDuringLease shuts n down while a worker's request for j is stuck, and calls resume once n has stopped waiting
+// for open decisions. It requires that exactly one node leases j, and reports whether that is n.
+func (n *virtualNode) stopDuringLease(j *programJob, resume func()) (isLeased bool) {
+	p := n.p
+	leased := n.leaseOverHTTP(j.kind)
+	time.AfterFunc(1200*time.Millisecond, resume)
+	n.shutDown()
+	first := <-leased
+
+	p.sleep(6 * time.Second) // outlasts the claim
+	second := n.peer.lease(j, "second")
+	p.require(first == "" || second == "", "both nodes leased %s", j)
+	p.require(first != "" || second != "", "no node leased %s", j)
+
+	p.must(n.peer.complete(j, cmp.Or(first, second)))
+	n.start()
+	return first != ""
+}
+
+// leaseOverHTTP is leaseInBackground through the API, whose open requests a shutdown answers before it closes the store.
+// The lease lasts a minute.
+func (n *virtualNode) leaseOverHTTP(kind string) <-chan string {
+	url := n.client.URLs[0] + "/v1/work/" + kind + "?worker=first&lease=1m"
+	req, err := http.NewRequestWithContext(n.p.ctx, http.MethodPost, url, nil)
+	n.p.must(err)
+
+	leased := make(chan string, 1)
+	n.p.pending.Go(func() {
+		defer close(leased)
+		resp, err := n.client.HTTP.Do(req)
+		if err != nil {
+			return
+		}
+		defer resp.Body.Close()
+
+		if _, err := io.Copy(io.Discard, resp.Body); err == nil { // a node releases a lease whose input it cannot send
+			leased <- resp.Header.Get(api.HeaderLease)
+		}
+	})
+	n.p.sleep(time.Millisecond)
+	return leased
 }
 
 // leaseInBackground asks for a job, and returns once the request waits. The channel gets the ticket, or "".
