@@ -61,10 +61,10 @@ func TestConnectionErrors_nameCauseAndFix(t *testing.T) {
 		"a_limit_between":   {"enqueue -n 5 --node " + nginx.URL + " " + data, "", term.ExitFailed, []string{"nginx/1.22.1 answered 413", "client_max_body_size"}},
 		"a_login_between":   {"status --node " + basic.URL, "", term.ExitAuth, []string{"nginx/1.22.1 answered 401", "hint: check that server"}},
 		"another_port":      {"status --node " + gossip.URL, "", term.ExitUnreachable, []string{"EOF", "hint: check that a node is running there and that this is its --listen port"}},
-		"a_proxy_is_lost":   {"status --node " + strings.Replace(lost.URL, "127.0.0.1", "0.0.0.0", 1), "http_proxy=" + lost.URL, term.ExitUnreachable, []string{"the proxy " + lost.URL + " of http_proxy answered 503 Service Unavailable instead of the node", "hint: set no_proxy=0.0.0.0"}},
+		"a_proxy_is_lost":   {"status --node " + strings.Replace(lost.URL, "127.0.0.1", "0.0.0.0", 1), "http_proxy=" + lost.URL, term.ExitUnreachable, []string{"the proxy " + lost.URL + " of http_proxy answered 503 Service Unavailable instead of the node", `export no_proxy="0.0.0.0"`}},
 		"a_worker_ends":     {"worker --name w --cores 1 --log-format text --cutoff-timeout 1ms --node " + secure.URL, "", term.ExitUnreachable, []string{"giving up after 1ms: no node reachable: " + secure.URL, "unknown authority", "hint: pass --ca with the ca.crt"}},
-		"a_proxy_refuses":   {"status --node http://queue.example:5000", through, term.ExitUnreachable, []string{"the proxy " + proxy.URL + " of http_proxy answered 403 Forbidden instead of the node", "hint: set no_proxy=queue.example"}},
-		"a_proxy_for_HTTPS": {"status --node https://queue.example:5000", strings.Replace(through, "http_proxy", "HTTPS_PROXY", 1), term.ExitUnreachable, []string{"the proxy " + proxy.URL + " of HTTPS_PROXY: Forbidden", "hint: set no_proxy=queue.example"}},
+		"a_proxy_refuses":   {"status --node http://queue.example:5000", through, term.ExitUnreachable, []string{"the proxy " + proxy.URL + " of http_proxy answered 403 Forbidden instead of the node", `export no_proxy="queue.example"`}},
+		"a_proxy_for_HTTPS": {"status --node https://queue.example:5000", strings.Replace(through, "http_proxy", "HTTPS_PROXY", 1), term.ExitUnreachable, []string{"the proxy " + proxy.URL + " of HTTPS_PROXY: Forbidden", `export no_proxy="queue.example"`}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -147,11 +147,11 @@ func (b *batchCall) send(ctx context.Context, node *url.URL) (retry, error) {
 	defer resp.Body.Close()
 	if resp.StatusCode/100 != 2 {
 		if b.c.takeRepeat(&b.repeats, node, b.w.size(), resp) {
-			return retrySameNode, responseError(resp)
+			return retrySameNode, b.c.responseError(resp)
 		}
 		return b.handleRefusal(ctx, resp)
 	}
-	if err := rejectHTML(resp); err != nil {
+	if err := b.c.rejectHTML(resp); err != nil {
 		return retryAnyRound, b.c.unreachableError(err)
 	}
 	return b.readOutcomes(ctx, resp, body)

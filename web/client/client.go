@@ -133,7 +133,7 @@ func (c *Client) init() {
 			if err != nil {
 				c.configErr = err
 			}
-			c.shortHTTP, c.directHTTP = newHTTP(responseTimeout, roots), newHTTP(responseTimeout+jobs.MaxWait, roots)
+			c.shortHTTP, c.directHTTP = c.newHTTP(responseTimeout, roots), c.newHTTP(responseTimeout+jobs.MaxWait, roots)
 		}
 		c.shortHTTP, c.longPollHTTP = c.withHangDetector(c.shortHTTP), c.withHangDetector(c.directHTTP)
 	})
@@ -266,9 +266,26 @@ func isLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
+// proxiedHosts returns the hosts of the configured nodes for which proxyFor selects a proxy, or fails.
+func (c *Client) proxiedHosts(proxyFor func(*http.Request) (*url.URL, error)) (hosts []string) {
+	if c.handlerNodes != nil {
+		c = c.handlerNodes.worker
+	}
+
+	for _, base := range c.baseURLs {
+		if proxy, err := proxyFor(&http.Request{URL: base}); proxy != nil || err != nil {
+			hosts = append(hosts, base.Hostname())
+		}
+	}
+	return hosts
+}
+
 // newHTTP returns a client with its own connection pool. answer is the timeout for the header of a response.
-func newHTTP(answer time.Duration, roots *x509.CertPool) *http.Client {
+func (c *Client) newHTTP(answer time.Duration, roots *x509.CertPool) *http.Client {
 	t := http.DefaultTransport.(*http.Transport).Clone()
+	if t.Proxy != nil && len(c.proxiedHosts(t.Proxy)) == 0 {
+		t.Proxy = nil // also for a discovered node, whose address the user cannot know for no_proxy
+	}
 	t.DialContext = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext
 	t.MaxIdleConnsPerHost = 64
 	t.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}

@@ -24,7 +24,7 @@ const httpToTLS = "Client sent an HTTP request to an HTTPS server"
 
 // responseError converts a non-2xx response to the *jobs.Error that it carries. For a response
 // from a proxy, the code is derived from the status.
-func responseError(resp *http.Response) error {
+func (c *Client) responseError(resp *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes))
 	if err != nil {
 		body = nil // the status is enough
@@ -46,7 +46,7 @@ func responseError(resp *http.Response) error {
 	e.RetryAfter, _ = retryAfter(resp.Header)
 	e.Written = resp.Header.Get(api.HeaderDurability) != "" // an error has this header only after a commit
 	if !ours {
-		return notFromNode(resp, e)
+		return c.notFromNode(resp, e)
 	}
 	return e
 }

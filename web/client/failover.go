@@ -80,7 +80,7 @@ func (f *failover) backoff(round int) time.Duration {
 
 // handleRefusal reads a response whose status is not 2xx, and returns the result of the attempt.
 func (f *failover) handleRefusal(ctx context.Context, resp *http.Response) (retry, error) {
-	err := responseError(resp)
+	err := f.c.responseError(resp)
 	status := resp.StatusCode
 	attempts := f.failures + 1
 	if isLastOfRound := attempts%len(f.nodes) == 0; isLastOfRound {

@@ -337,7 +337,7 @@ func (c *Client) post(ctx context.Context, node *url.URL, path string, body []by
 	repeats := repeatBudget{start: time.Now()}
 	resp, err := send()
 	for err == nil && c.takeRepeat(&repeats, node, int64(len(body)), resp) {
-		_ = responseError(resp) // read the body, so that the connection is reused
+		_ = c.responseError(resp) // read the body, so that the connection is reused
 		resp.Body.Close()
 		resp, err = send()
 	}
@@ -349,7 +349,7 @@ func (c *Client) post(ctx context.Context, node *url.URL, path string, body []by
 		c.dropCredential() // the next attempt enrols again
 	}
 	if resp.StatusCode/100 != 2 {
-		return responseError(resp)
+		return c.responseError(resp)
 	}
 	text, err := wire.ReadAll(io.LimitReader(resp.Body, maxBodyBytes), resp.ContentLength) // read to the end, so that the connection is reused
 	if err == nil {

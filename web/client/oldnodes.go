@@ -172,5 +172,5 @@ func (c *Client) probeRelease(ctx context.Context, node string) (isOld bool, _ e
 		return false, err
 	}
 	defer resp.Body.Close()
-	return jobs.CodeOf(responseError(resp)) == jobs.CodeNoRoute && resp.Header.Get("Content-Type") == api.MediaProblem, nil
+	return jobs.CodeOf(c.responseError(resp)) == jobs.CodeNoRoute && resp.Header.Get("Content-Type") == api.MediaProblem, nil
 }

@@ -222,7 +222,7 @@ func (k *call) attempt(ctx context.Context, node *url.URL) (retry, error) {
 	if resp.StatusCode/100 != 2 {
 		k.isRefused = true
 		if !k.request.isScan && k.c.takeRepeat(&k.repeats, node, k.bodySize, resp) {
-			return retrySameNode, responseError(resp)
+			return retrySameNode, k.c.responseError(resp)
 		}
 		return k.handleRefusal(ctx, resp)
 	}
@@ -330,7 +330,7 @@ func (k *call) read(resp *http.Response) error {
 			return err
 		}
 	}
-	if err := rejectHTML(resp); err != nil {
+	if err := k.c.rejectHTML(resp); err != nil {
 		return err
 	}
 	body := io.Reader(resp.Body)

@@ -53,8 +53,8 @@ func (c *Client) addHint(err error) error {
 	case errors.Is(u.Err, http.ErrSchemeMismatch):
 		return &Trouble{fmt.Errorf("the server does not use TLS: %w", u.Err), "use http://, or start the node with --keys"}
 	}
-	if proxy := describeProxy(at); proxy != "" {
-		return &Trouble{fmt.Errorf("%s: %w", proxy, u.Err), proxyHint(at)}
+	if proxy := c.describeProxy(at); proxy != "" {
+		return &Trouble{fmt.Errorf("%s: %w", proxy, u.Err), c.proxyHint()}
 	}
 	if errors.Is(u.Err, io.EOF) || strings.Contains(u.Err.Error(), "malformed HTTP") {
 		return &Trouble{u.Err, "check that a node is running there and that this is its --listen port; the --gossip port does not serve HTTP"}
@@ -92,9 +92,9 @@ func (c *Client) rootOf(cert *x509.Certificate) *x509.Certificate {
 }
 
 // describeProxy names the proxy for a URL and the responsible environment variable, or returns "".
-func describeProxy(at *url.URL) string {
+func (c *Client) describeProxy(at *url.URL) string {
 	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: at})
-	if err != nil || proxy == nil {
+	if err != nil || proxy == nil || len(c.proxiedHosts(http.ProxyFromEnvironment)) == 0 {
 		return ""
 	}
 	setting := at.Scheme + "_proxy"
@@ -104,8 +104,18 @@ func describeProxy(at *url.URL) string {
 	return fmt.Sprintf("the proxy %s://%s of %s", proxy.Scheme, proxy.Host, setting) // omits any password
 }
 
-func proxyHint(at *url.URL) string {
-	return "set no_proxy=" + at.Hostname() + " to bypass the proxy, or allow this host in the proxy"
+// proxyHint returns a hint whose command adds the configured nodes to the hosts that already bypass the proxy.
+func (c *Client) proxyHint() string {
+	setting := "no_proxy"
+	if os.Getenv("NO_PROXY") != "" { // net/http then ignores no_proxy
+		setting = "NO_PROXY"
+	}
+
+	hosts := strings.Join(c.proxiedHosts(http.ProxyFromEnvironment), ",")
+	if os.Getenv(setting) != "" {
+		hosts = "$" + setting + "," + hosts
+	}
+	return fmt.Sprintf(`allow the node in the proxy, or bypass the proxy: export %s="%s"`, setting, hosts)
 }
 
 // requestURL returns the URL of a response's request, which a custom transport may omit.
@@ -118,16 +128,16 @@ func requestURL(resp *http.Response) *url.URL {
 
 // notFromNode returns the error for a response from a server or proxy other than a node, and names the
 // sender.
-func notFromNode(resp *http.Response, e *jobs.Error) error {
+func (c *Client) notFromNode(resp *http.Response, e *jobs.Error) error {
 	at := requestURL(resp)
 	status := fmt.Sprintf("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
-	if proxy := describeProxy(at); proxy != "" {
+	if proxy := c.describeProxy(at); proxy != "" {
 		msg := fmt.Sprintf("%s answered %s instead of the node", proxy, status)
 		if resp.StatusCode/100 == 4 {
-			return fmt.Errorf("%w: %s: %w", ErrUnreachable, at.Host, &Trouble{errors.New(msg), proxyHint(at)})
+			return fmt.Errorf("%w: %s: %w", ErrUnreachable, at.Host, &Trouble{errors.New(msg), c.proxyHint()})
 		}
 		e.Msg = msg // for example, the proxy cannot resolve or reach the node
-		return &Trouble{e, proxyHint(at) + "; also check that the node is running"}
+		return &Trouble{e, "check that the node is running; " + c.proxyHint()}
 	}
 	server := resp.Header.Get("Server")
 	if server == "" && resp.StatusCode != http.StatusRequestEntityTooLarge {
@@ -150,12 +160,12 @@ func notFromNode(resp *http.Response, e *jobs.Error) error {
 var errNotANode = errors.New("the response is not from a workmanager node")
 
 // rejectHTML returns an error if a response is an HTML page, such as a proxy's login form.
-func rejectHTML(resp *http.Response) error {
+func (c *Client) rejectHTML(resp *http.Response) error {
 	media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	if media != "text/html" {
 		return nil
 	}
 	at := requestURL(resp)
-	who := cmp.Or(describeProxy(at), resp.Header.Get("Server"), net.JoinHostPort(at.Hostname(), cmp.Or(at.Port(), at.Scheme)))
+	who := cmp.Or(c.describeProxy(at), resp.Header.Get("Server"), net.JoinHostPort(at.Hostname(), cmp.Or(at.Port(), at.Scheme)))
 	return &Trouble{fmt.Errorf("%s answered with an HTML page instead of a workmanager node", who), "check that the URL points to a node, and that no proxy serves its own page there"}
 }

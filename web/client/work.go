@@ -350,7 +350,7 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 	r.onSuccess = func(resp *http.Response) error {
 		ticket = resp.Header.Get(api.HeaderLease)
 		if n > 0 && resp.StatusCode == http.StatusOK && ticket == "" {
-			return cmp.Or(rejectHTML(resp), errNotANode)
+			return cmp.Or(c.rejectHTML(resp), errNotANode)
 		}
 		return nil
 	}
