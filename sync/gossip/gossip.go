@@ -237,11 +237,19 @@ func (g *Agent) bind(c *memberlist.Config) error {
 	return nil
 }
 
-// localIP returns the local address of packets to the peer, or, if none is
-// configured, of packets to the internet. Nothing is sent.
+// internetAddr takes the default route. It is reserved for documentation by RFC 5737.
+const internetAddr = "192.0.2.1:9"
+
+// localIP returns the local address of packets to the peer, or, if its route is unknown, of packets to the internet.
+// Loopback is the last choice: Join may have this machine's own name, which Debian resolves to 127.0.1.1. Nothing is sent.
 func (g *Agent) localIP() (net.IP, error) {
 	var errs []error
-	for _, to := range append(slices.Clone(g.cfg.Join), "192.0.2.1:9") { // the last is reserved for documentation, RFC 5737
+	var loopback net.IP
+	for _, to := range append(slices.Clone(g.cfg.Join), internetAddr) {
+		if to == internetAddr && loopback != nil && len(errs) == 0 {
+			break // the peer is on this machine
+		}
+
 		c, err := net.DialTimeout("udp", to, resolveTimeout)
 		if err != nil {
 			errs = append(errs, err)
@@ -249,7 +257,17 @@ func (g *Agent) localIP() (net.IP, error) {
 		}
 		ip := c.LocalAddr().(*net.UDPAddr).IP
 		c.Close()
-		return ip, nil
+
+		if !ip.IsLoopback() {
+			return ip, nil
+		}
+		if loopback == nil {
+			loopback = ip
+		}
+	}
+
+	if loopback != nil {
+		return loopback, nil
 	}
 	return nil, fmt.Errorf("gossip on %s: cannot detect an address to advertise: %s", g.cfg.Bind, oneLine(errors.Join(errs...)))
 }

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,7 +97,7 @@ func resolve(ctx context.Context, addr string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("join %s: %w", addr, err)
 	}
-	if ip := net.ParseIP(host); ip != nil {
+	if ip := net.ParseIP(cmp.Or(host, "0.0.0.0")); ip != nil {
 		return []string{net.JoinHostPort(ip.String(), port)}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
