@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -132,10 +134,38 @@ func (c *processCloud) workerEnv(name string) []string {
 		}
 	}
 	env = append(env, awscloud.NoMetadata) // on EC2, the instance metadata would describe the node, not this worker
+	env = append(env, bypassProxy(c.deps.URL, http.ProxyFromEnvironment)...)
 	if c.deps.Keys != nil && c.deps.Keys.Tokens() {
 		if token, ok := c.deps.Keys.Pass(name); ok {
 			env = append(env, "WORKMANAGER_TOKEN="+token)
 		}
+	}
+	return env
+}
+
+// bypassProxy returns the variables with which a worker reaches node directly, or none if it does so anyway.
+// Handlers inherit them, and programs differ in the letter case that they prefer, so each list keeps its own hosts.
+func bypassProxy(node string, proxyFor func(*http.Request) (*url.URL, error)) (env []string) {
+	u, err := url.Parse(node)
+	if err != nil {
+		return nil
+	}
+	if proxy, _ := proxyFor(&http.Request{URL: u}); proxy == nil {
+		return nil
+	}
+
+	entry := u.Host
+	if strings.HasPrefix(entry, "[") { // Python's httpx fails on a list with brackets
+		entry = u.Hostname()
+	}
+
+	for _, name := range []string{"NO_PROXY", "no_proxy"} {
+		if hosts := os.Getenv(name); hosts != "" && hosts != "*" { // for curl and Python, * works only alone
+			env = append(env, name+"="+hosts+","+entry)
+		}
+	}
+	if len(env) == 0 {
+		return []string{"no_proxy=" + entry}
 	}
 	return env
 }
