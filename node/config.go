@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -278,13 +279,17 @@ func checkAddr(flag, addr string, lowest uint64) error {
 	return nil
 }
 
-// advertisedAddr returns the address at which the peer reaches the API listening at addr. If c.Listen has no host, the
-// result has none either, and the peer uses the IP address that it sees in gossip.
+// advertisedAddr returns the address at which the peer reaches the API listening at addr. For a wildcard, such as
+// 0.0.0.0, the result has no host, and the peer uses the IP address that it sees in gossip.
 func (c Config) advertisedAddr(addr string) string {
-	host, _, err := net.SplitHostPort(c.Listen)
-	_, port, err2 := net.SplitHostPort(addr)
+	host, _, err := net.SplitHostPort(cmp.Or(c.Advertise, c.Listen))
+	_, port, err2 := net.SplitHostPort(cmp.Or(c.Advertise, addr))
 	if err != nil || err2 != nil {
-		return addr
+		return cmp.Or(c.Advertise, addr)
+	}
+
+	if net.ParseIP(host).IsUnspecified() {
+		host = ""
 	}
 	return net.JoinHostPort(host, port)
 }

@@ -188,9 +188,6 @@ func (n *Node) checkCertificate(advertisedAddr string) {
 	if n.keys == nil || err != nil || host == "" {
 		return
 	}
-	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		return // the address is unknown here
-	}
 	if err := n.keys.Covers(host); err != nil {
 		n.log.Warn("clients and workers will reject this node: its certificate does not include its address; 'workmanager init --renew --node "+n.cfg.Name+"="+host+"' issues a new certificate", "address", host, "err", err)
 	}

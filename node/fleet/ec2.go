@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -133,6 +134,9 @@ func (c *ec2Cloud) userData(sums map[string]string) (*awscloud.UserData, error) 
 // nodeURLs returns the URLs of both nodes, in the same order on both.
 func (c *ec2Cloud) nodeURLs() ([]string, error) {
 	if given := c.cfg.Nodes; len(given) > 0 {
+		if i := slices.IndexFunc(given, isWildcardURL); i >= 0 {
+			return nil, fmt.Errorf("--worker-node %s names no machine: give the address at which instances reach the node", given[i])
+		}
 		return given, nil
 	}
 	self := c.Advertise
@@ -149,6 +153,12 @@ func (c *ec2Cloud) nodeURLs() ([]string, error) {
 	}
 	slices.Sort(nodes)
 	return nodes, nil
+}
+
+// isWildcardURL reports whether the host of a URL is empty, 0.0.0.0 or [::].
+func isWildcardURL(s string) bool {
+	u, err := url.Parse(s)
+	return err == nil && (u.Hostname() == "" || net.ParseIP(u.Hostname()).IsUnspecified())
 }
 
 // terminatesOnShutdown reports whether an instance terminates on shutdown.

@@ -84,6 +84,12 @@ func runInit(c *cli.Context, ui *term.Terminal) error {
 	if len(hosts) == 0 {
 		return term.Usagef("--node NAME=HOST is required, once for each node")
 	}
+	for _, h := range hosts {
+		if net.ParseIP(h.Hosts[0]).IsUnspecified() { // the peer and the clients are told the first host
+			return term.Usagef("--node %s=%s: want the address at which others reach the node, such as %[1]s=10.0.0.1", h.Node, h.Hosts[0])
+		}
+	}
+
 	made, err := keys.Init(dir, hosts, ttl, time.Now(), func(made keys.Made) string { return clientEnv(dir, hosts, made) })
 	if errors.Is(err, keys.ErrExists) {
 		return &term.Failure{Exit: term.ExitFailed, Code: "exists", Err: err, Hint: "use --renew to renew the certificates, or 'workmanager token' to manage the tokens"}
