@@ -158,7 +158,10 @@ func (c *ec2Cloud) nodeURLs() ([]string, error) {
 // isWildcardURL reports whether the host of a URL is empty, 0.0.0.0 or [::].
 func isWildcardURL(s string) bool {
 	u, err := url.Parse(s)
-	return err == nil && (u.Hostname() == "" || net.ParseIP(u.Hostname()).IsUnspecified())
+	if err != nil {
+		return false
+	}
+	return u.Hostname() == "" || net.ParseIP(u.Hostname()).IsUnspecified()
 }
 
 // terminatesOnShutdown reports whether an instance terminates on shutdown.

@@ -85,7 +85,7 @@ func runInit(c *cli.Context, ui *term.Terminal) error {
 		return term.Usagef("--node NAME=HOST is required, once for each node")
 	}
 	for _, h := range hosts {
-		if net.ParseIP(h.Hosts[0]).IsUnspecified() { // the peer and the clients are told the first host
+		if net.ParseIP(h.Hosts[0]).IsUnspecified() { // the peer and the clients connect to the first host
 			return term.Usagef("--node %s=%s: want the address at which others reach the node, such as %[1]s=10.0.0.1", h.Node, h.Hosts[0])
 		}
 	}
