@@ -135,6 +135,7 @@ func (c *Client) init() {
 			}
 			c.shortHTTP, c.directHTTP = c.newHTTP(responseTimeout, roots), c.newHTTP(responseTimeout+jobs.MaxWait, roots)
 		}
+		c.shortHTTP, c.directHTTP = c.withIdleCloser(c.shortHTTP), c.withIdleCloser(c.directHTTP)
 		c.shortHTTP, c.longPollHTTP = c.withHangDetector(c.shortHTTP), c.withHangDetector(c.directHTTP)
 	})
 }
@@ -150,10 +151,8 @@ func (c *Client) Check() error {
 func (c *Client) Close() {
 	c.init()
 	c.enrolment.close()
-	for _, h := range []*http.Client{c.shortHTTP, c.longPollHTTP} { // directHTTP shares the connections of longPollHTTP
-		if h != nil { // nil after an invalid URL
-			h.CloseIdleConnections()
-		}
+	if c.shortHTTP != nil { // nil after an invalid URL
+		c.closeIdleConnections()
 	}
 }
 

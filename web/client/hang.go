@@ -44,9 +44,6 @@ type hangDetector struct {
 
 func (c *Client) withHangDetector(h *http.Client) *http.Client {
 	clone := *h
-	if clone.Transport == nil {
-		clone.Transport = http.DefaultTransport
-	}
 	clone.Transport = &hangDetector{c: c, next: clone.Transport}
 	return &clone
 }

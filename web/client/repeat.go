@@ -36,8 +36,7 @@ func (c *Client) takeRepeat(budget *repeatBudget, node *url.URL, size int64, res
 
 	budget.used++
 	if resp.Close { // through a TCP balancer, the idle connections may all reach the same node
-		c.shortHTTP.CloseIdleConnections()
-		c.longPollHTTP.CloseIdleConnections()
+		c.closeIdleConnections()
 	}
 	return true
 }

@@ -49,8 +49,7 @@ func (c *Client) preferredAfter(ctx context.Context, node *url.URL, resp *http.R
 	}
 
 	c.stayedAt.Store(new(time.Now()))
-	c.shortHTTP.CloseIdleConnections() // through a TCP balancer, a new connection may reach the peer
-	c.longPollHTTP.CloseIdleConnections()
+	c.closeIdleConnections() // through a TCP balancer, a new connection may reach the peer
 	return node
 }
 

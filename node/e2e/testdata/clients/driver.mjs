@@ -37,6 +37,11 @@ const commands = {
   },
   output: async (id, timeout) => process.stdout.write(await queue.output(id, { timeout: Number(timeout) })),
   get: async (id) => console.log((await queue.get(id)).state),
+  async burst(id, count) {
+    await Promise.all(Array.from({ length: Number(count) }, () => queue.get(id)));
+    await sleep(0); // the last connection becomes idle
+    console.log((await queue.get(id)).state);
+  },
   async poll(id) {
     for (let job = await queue.get(id); job.state !== "completed"; job = await queue.get(id)) {
       console.log(job.state);

@@ -4,6 +4,7 @@ import json
 import os
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import workmanager
 
@@ -48,6 +49,10 @@ def main(command, *args):
     elif command == "output":
         sys.stdout.buffer.write(queue.output(args[0], timeout=float(args[1])))
     elif command == "get":
+        say(queue.get(args[0])["state"])
+    elif command == "burst":  # concurrent reads, and then one more
+        with ThreadPoolExecutor(int(args[1])) as pool:
+            list(pool.map(queue.get, [args[0]] * int(args[1])))
         say(queue.get(args[0])["state"])
     elif command == "poll":
         while (state := queue.get(args[0])["state"]) != "completed":

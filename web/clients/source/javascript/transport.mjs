@@ -20,6 +20,7 @@ const REPEAT_WINDOW = 5; // how long after its start a call may repeat at once, 
 
 const MAX_REPEATS = 12; // of one call; see web/client/repeat.go
 const LARGE_BODY = 1 << 20;
+const TIMEOUT_MESSAGE = "timed out";
 
 export const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
 const GATEWAY_STATUSES = [502, 503, 504]; // from a proxy that cannot reach its node
@@ -398,6 +399,10 @@ class Node {
     this.#warn = warn;
   }
 
+  #closeIdleConnections() {
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+  }
+
   /** Reports whether the node responds to a probe, and is not stale. */
   async isCurrent() {
     const probe = this.request("/healthz", { method: "GET", headers: {}, timeout: STALE_PROBE_TIMEOUT * 1000 }, {});
@@ -442,6 +447,9 @@ class Node {
       if (reusedSocket && (code === "ECONNRESET" || code === "EPIPE")) {
         return this.request(path, settings, options); // the node had closed the idle connection
       }
+      if (reusedSocket && (message === TIMEOUT_MESSAGE || code === "ETIMEDOUT")) {
+        this.#closeIdleConnections(); // a NAT may have forgotten them too
+      }
       if (/wrong version number|packet length too long/.test(message)) {
         return { error: new Unavailable(`${this.url}: the server does not use TLS; use http://, or start the node with --keys`) };
       }
@@ -456,7 +464,7 @@ class Node {
     this.isStale = headers["workmanager-stale"] === "true";
     if (headers.connection === "close") {
       // The node may be full or stale. Through a TCP balancer, only a new connection can reach its peer.
-      for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+      this.#closeIdleConnections();
     }
     if (headers["workmanager-warning"]) this.#warn(String(headers["workmanager-warning"]));
     if (status >= 200 && status < 300) {
@@ -497,7 +505,7 @@ function newTLSAgent(ca) {
 function exchange(request, body) {
   return new Promise((resolve, reject) => {
     request.on("error", reject);
-    request.on("timeout", () => request.destroy(new Error("timed out")));
+    request.on("timeout", () => request.destroy(new Error(TIMEOUT_MESSAGE)));
     request.on("response", (response) => {
       /** @type {Buffer[]} */
       const chunks = [];

@@ -463,6 +463,8 @@ class _Node:
                 connection.close()
                 if is_reused and isinstance(error, (ConnectionError, ssl.SSLError)):
                     continue  # the node had closed the idle connection
+                if is_reused and isinstance(error, OSError) and _is_timeout(error):
+                    self.close()  # a NAT may have forgotten the other idle connections too
                 raise
             self._idle.append(connection)
             return response, content
