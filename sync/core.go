@@ -48,6 +48,7 @@ type core struct {
 	pauses  int       // how often a pause has made this node behind
 
 	publishedState State           // the node's state, as last logged
+	publishedAt    time.Time       // when publishedState last changed
 	stateCtx       context.Context // cancelled and replaced when publishedState changes
 	cancelStateCtx context.CancelFunc
 
@@ -83,7 +84,8 @@ func newCore(cfg Config, store Store, host Host, mon *monitor) *core {
 	if !co.pair.Paired() {
 		co.feedReader.progress = awaitingPeer
 	}
-	co.publishState(co.nodeState(cfg.Now()))
+	now := cfg.Now()
+	co.publishState(now, co.nodeState(now))
 	return co
 }
 

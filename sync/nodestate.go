@@ -35,6 +35,8 @@ const (
 	maxBehindWait = 10 * time.Second
 	// maxRejoinWait bounds the wait for the peer's echo, which never comes if the link works only one way.
 	maxRejoinWait = 2 * time.Second
+	// briefCatchUp is how long a node may be behind before clients do better at its peer.
+	briefCatchUp = time.Second
 )
 
 // nodeState is the one function that decides the state; mu is held.
@@ -226,13 +228,13 @@ func (co *core) refreshNodeState(now time.Time) {
 	if state := co.nodeState(now); state != co.publishedState {
 		co.mon.log.Info("node state", "is", state.String(), "was", co.publishedState.String())
 		co.cancelStateCtx()
-		co.publishState(state)
+		co.publishState(now, state)
 	}
 }
 
 // publishState records the new state, and creates the context that is cancelled when the state changes again; mu is held.
-func (co *core) publishState(state State) {
-	co.publishedState = state
+func (co *core) publishState(now time.Time, state State) {
+	co.publishedState, co.publishedAt = state, now
 	co.stateCtx, co.cancelStateCtx = context.WithCancel(context.Background())
 }
 
@@ -268,6 +270,18 @@ func (co *core) Stale() error {
 		return nil
 	}
 	return co.behindError(now)
+}
+
+// IsCatchingUp reports whether this node has been behind for longer than briefCatchUp, beside a peer that serves. The end
+// of a job reaches this node only after all earlier changes, so a client that waits for one does better at the peer.
+func (co *core) IsCatchingUp() bool {
+	now := co.now()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	if co.publishedState != StateBehind || now.Sub(co.publishedAt) <= briefCatchUp {
+		return false
+	}
+	return co.state.isPeerResponsive(now) && !co.peer.load.IsBehind && !co.peer.load.IsStale
 }
 
 // IsRecovering reports whether a node that is behind has a reason other than a pause: a start, obsolete rows or a

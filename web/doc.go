@@ -14,7 +14,7 @@
 //	request_*.go          parse queries, single values, numbers, times and NDJSON, and validate JSON
 //	response_encode.go    encodes the results of hash jobs
 //	server_errors.go      the HTTP status of each error code, and the problem document
-//	server_stale.go       marks the responses of a node that cannot store its peer's changes
+//	server_stale.go       marks the responses of a node that cannot store its peer's changes, or is catching up
 //
 // server_errorcounts.go counts those errors, and server_dependencies.go has the interfaces that several
 // handlers share. Each prefix below has the handlers of one resource.

@@ -71,6 +71,8 @@ type Config struct {
 	Alive func() error
 	// Stale returns an error while this node is behind because it cannot store its peer's changes. It may be nil.
 	Stale func() error
+	// IsCatchingUp reports whether this node has been behind for a while, beside a peer that serves. It may be nil.
+	IsCatchingUp func() bool
 	// IsPeerInSync reports whether the peer is up and current, so that it may accept what this node refuses. It may be nil.
 	IsPeerInSync func() bool
 	// Hosts are the accepted Host headers of a node without keys; nil accepts all, for
@@ -95,6 +97,7 @@ type Server struct {
 	routes        []route
 	pair          Pair
 	stale         func() error
+	isCatchingUp  func() bool
 	isPeerInSync  func() bool
 	origin        *http.CrossOriginProtection
 	beginShutdown context.CancelCauseFunc // cancels gate.Ending
@@ -113,7 +116,7 @@ func New(cfg Config) *Server {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	ending, end := context.WithCancelCause(context.Background())
-	s := &Server{log: cfg.Log, mux: http.NewServeMux(), pair: cfg.Pair, stale: cfg.Stale, isPeerInSync: cfg.IsPeerInSync, origin: http.NewCrossOriginProtection(), beginShutdown: end}
+	s := &Server{log: cfg.Log, mux: http.NewServeMux(), pair: cfg.Pair, stale: cfg.Stale, isCatchingUp: cfg.IsCatchingUp, isPeerInSync: cfg.IsPeerInSync, origin: http.NewCrossOriginProtection(), beginShutdown: end}
 	gateConfig := admission.Config{
 		Keeper: cfg.Keeper, Shared: cfg.Shared, Hosts: cfg.Hosts, Proxies: cfg.Proxies, Limits: cfg.Limits, Log: cfg.Log,
 	}
@@ -186,7 +189,7 @@ type response struct {
 	http.ResponseWriter
 	conn    *admission.Conn // nil in tests without a connection
 	request *http.Request
-	stale   func() error // Config.Stale
+	server  *Server
 	status  int
 	start   time.Time
 
@@ -238,7 +241,7 @@ func (w *response) Write(p []byte) (int, error) {
 // client gets a 500 with the request ID of the log entry.
 func (s *Server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	w := responses.Get().(*response)
-	*w = response{ResponseWriter: rw, conn: admission.ConnOf(r.Context()), request: r, stale: s.stale, start: time.Now()}
+	*w = response{ResponseWriter: rw, conn: admission.ConnOf(r.Context()), request: r, server: s, start: time.Now()}
 	if w.conn != nil {
 		w.conn.MarkBusy()
 	}

@@ -25,7 +25,8 @@ const (
 	HeaderFollowUp = "Workmanager-Follow-Up"
 
 	// HeaderStale is "true" in every response of a node that cannot store its peer's changes, so that its jobs may be out
-	// of date. A client should prefer the peer.
+	// of date. It is "catching-up", except in a 503, once a node has been catching up for a second beside a peer that serves.
+	// With either value, a client should prefer the peer.
 	HeaderStale = "Workmanager-Stale"
 	// HeaderPeerInSync is "true" in a 507 of a node whose peer is in sync, and so may have room for the request.
 	HeaderPeerInSync = "Workmanager-Peer-In-Sync"

@@ -43,7 +43,7 @@ package client
 //	failover.go  the one retry loop: which errors and statuses are retried, and the backoff
 //	hang.go      detects a node that accepts connections but does not respond
 //	idle.go      closes the idle connections when a reused one times out
-//	stale.go     leaves a node that cannot store its peer's changes
+//	stale.go     leaves a node that cannot store its peer's changes, or is catching up
 //	repeat.go    repeats a refused request behind a proxy
 //	peer.go      finds the other node of a pair, and chooses the node to start with
 //	enrol.go     exchanges a worker's enrolment token for credentials

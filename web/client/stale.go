@@ -11,8 +11,8 @@ import (
 	"workmanager/web/api"
 )
 
-// A node that cannot store its peer's changes is stale: it still responds, but its jobs may be out of date. The client
-// then prefers the other node, if that is healthy.
+// A node that cannot store its peer's changes, or is catching up, is stale: it still responds, but its jobs may be out of
+// date. The client then prefers the other node, if that is healthy.
 const (
 	// staleProbeTimeout is how long a call waits for the other node's health, after a stale response.
 	staleProbeTimeout = time.Second
@@ -20,7 +20,7 @@ const (
 	staleProbePause = 5 * time.Second
 )
 
-var errNodeStale = errors.New("node cannot store its peer's changes, while another node can")
+var errNodeStale = errors.New("node lacks its peer's latest changes, while another node is current")
 
 // isStale reports whether a response is from a stale node. The response may be nil.
 func isStale(resp *http.Response) bool { return resp != nil && resp.Header.Get(api.HeaderStale) != "" }
@@ -49,7 +49,9 @@ func (c *Client) preferredAfter(ctx context.Context, node *url.URL, resp *http.R
 	}
 
 	c.stayedAt.Store(new(time.Now()))
-	c.closeIdleConnections() // through a TCP balancer, a new connection may reach the peer
+	if resp.Header.Get(api.HeaderStale) == "true" { // a catch-up ends by itself
+		c.closeIdleConnections() // through a TCP balancer, a new connection may reach the peer
+	}
 	return node
 }
 

@@ -306,7 +306,8 @@ export class Transport {
     for (const other of this.#nodes) {
       if (other === node || !(await other.isCurrent())) continue;
       this.preferred = other;
-      this.#availability.recordSuccess(other.url, new Unavailable(`${node.url}: cannot store, and is behind`), now(), this.warn);
+      const cause = node.cannotStore ? new Unavailable(`${node.url}: cannot store, and is behind`) : undefined; // a catch-up is routine
+      this.#availability.recordSuccess(other.url, cause, now(), this.warn);
       return;
     }
     this.#nextStaleProbe = now() + STALE_PROBE_PAUSE;
@@ -371,8 +372,10 @@ function asOutage(failures) {
 class Node {
   /** @type {"unknown" | "yes" | "no"} Whether submits to this node may be gathered. */
   batches = "unknown";
-  /** Whether the last response said that the node is behind its peer, because it cannot store. */
+  /** Whether the last response said that the node is behind its peer. */
   isStale = false;
+  /** Whether the node is stale because it cannot store. Otherwise it is catching up. */
+  cannotStore = false;
   #protocol;
   #agent;
   #host;
@@ -461,7 +464,8 @@ class Node {
       return { error: new Unavailable(`${this.url}: ${message || code}`) };
     }
     const { statusCode: status = 0, headers } = response;
-    this.isStale = headers["workmanager-stale"] === "true";
+    this.isStale = Boolean(headers["workmanager-stale"]);
+    this.cannotStore = headers["workmanager-stale"] === "true";
     if (headers.connection === "close") {
       // The node may be full or stale. Through a TCP balancer, only a new connection can reach its peer.
       this.#closeIdleConnections();
@@ -479,7 +483,7 @@ class Node {
     const isProxyOutage = parse && code === "" && status !== 413;
     if (TEMPORARY_STATUSES.includes(status) || isProxyOutage) {
       const retryAfter = Number(headers["retry-after"]) || 0;
-      return { error: new Unavailable(`${this.url}: ${detail}`, status, code), retryAfter, mayPeerServe: status === 503 && this.isStale };
+      return { error: new Unavailable(`${this.url}: ${detail}`, status, code), retryAfter, mayPeerServe: status === 503 && this.cannotStore };
     }
     if (NODE_STATUSES.includes(status) || code === "no_route") {
       const hint = code === "no_route" ? " (the node may need an upgrade)" : "";

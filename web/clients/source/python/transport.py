@@ -38,7 +38,7 @@ _CERT_HAS_EXPIRED = 10  # OpenSSL's X509_V_ERR_CERT_HAS_EXPIRED
 _TEMPORARY_STATUSES = (408, 429, 502, 503, 504)
 _NODE_STATUSES = (401, 405, 421, 500, 507)  # waiting does not help, but the other node may
 
-_STALE_HEADER = "Workmanager-Stale"  # the node is behind its peer, because it cannot store
+_STALE_HEADER = "Workmanager-Stale"  # the node is behind its peer: "true" if it cannot store, or "catching-up"
 _PEER_IN_SYNC_HEADER = "Workmanager-Peer-In-Sync"  # in a 507: the peer may have room
 
 # In the thread of an awaitable call, the event that is set when nothing awaits the call any more.
@@ -301,7 +301,9 @@ class _Transport:
 
         for other in self._nodes:
             if other is not node and other.is_healthy(_PROBE_TIMEOUT) and not other.is_stale:
-                self.reachability().record_switch(other.url, Unavailable(f"{node.url}: cannot store, and is behind"))
+                if node.cannot_store:  # a catch-up is routine
+                    cause = Unavailable(f"{node.url}: cannot store, and is behind")
+                    self.reachability().record_switch(other.url, cause)
                 self.preferred = other
                 return
         self._next_stale_probe = time.monotonic() + _STALE_PROBE_PAUSE
@@ -356,13 +358,21 @@ class _Node:
         self.url = url
         parts = urlsplit(url)
         self.takes_batches: bool | None = None  # of submits; None until a response tells
-        self.is_stale = False  # according to the last response
+        self._stale_header = ""  # of the last response
         self._host = cast(str, parts.hostname)
         self._port = parts.port or (443 if parts.scheme == "https" else 80)
         self._prefix = parts.path.rstrip("/")
         self._tls = tls if parts.scheme == "https" else None
         self._idle: list[http.client.HTTPConnection] = []  # append and pop are atomic
         self._pid = os.getpid()
+
+    @property
+    def is_stale(self) -> bool:
+        return bool(self._stale_header)
+
+    @property
+    def cannot_store(self) -> bool:
+        return self._stale_header == "true"
 
     def is_private(self) -> bool:
         """Report whether other machines cannot read the traffic."""
@@ -394,7 +404,7 @@ class _Node:
     def _get_health(self, timeout: float) -> int:
         watch = _Watch(None, timeout)
         response, _ = self._exchange("GET", "/healthz", b"", {}, watch, watch)
-        self.is_stale = response.getheader(_STALE_HEADER) == "true"
+        self._stale_header = response.getheader(_STALE_HEADER, "")
         return response.status
 
     def request(self, request: _Request, authorization: dict[str, str], timeout: float, probe: _Probe | None) -> Any:
@@ -410,7 +420,7 @@ class _Node:
             return _Failure(Error(f"{self.url}: {error.verify_message}; {hint}"))
         except (OSError, http.client.HTTPException) as error:
             return _Failure(Unavailable(f"{self.url}: {error}"), is_abandoned=isinstance(error, _Abandoned))
-        self.is_stale = response.getheader(_STALE_HEADER) == "true"
+        self._stale_header = response.getheader(_STALE_HEADER, "")
         if response.getheader("Connection") == "close":
             self.close()  # through a TCP balancer, only a new connection can leave a full or stale node
         if warning := response.getheader("Workmanager-Warning"):
