@@ -35,6 +35,12 @@ const (
 	peers             = auth.Peer
 )
 
+// submitRoutes are the patterns of the routes that create jobs.
+var submitRoutes = []string{
+	"PUT /enqueue", "POST /v1/jobs", "POST /v1/jobs/raw", "POST /v1/jobs/batch",
+	"POST /v1/kinds/{kind}/jobs", "POST /v1/kinds/{kind}/run", "PUT /v1/run/{kind}",
+}
+
 // newRoutes gives the server of each resource its dependencies, and returns the table of all routes.
 func (s *Server) newRoutes(cfg Config) []route {
 	g, t, audit := s.gate, s.transport, s.gate.Audit

@@ -75,6 +75,8 @@ type Config struct {
 	IsCatchingUp func() bool
 	// IsPeerInSync reports whether the peer is up and current, so that it may accept what this node refuses. It may be nil.
 	IsPeerInSync func() bool
+	// IsPeerFull reports whether the peer refuses new jobs for lack of space. It may be nil.
+	IsPeerFull func() bool
 	// Hosts are the accepted Host headers of a node without keys; nil accepts all, for
 	// tests.
 	Hosts *auth.Hosts
@@ -99,6 +101,7 @@ type Server struct {
 	stale         func() error
 	isCatchingUp  func() bool
 	isPeerInSync  func() bool
+	isPeerFull    func() bool
 	origin        *http.CrossOriginProtection
 	beginShutdown context.CancelCauseFunc // cancels gate.Ending
 	errorCounts   errorCounts
@@ -116,7 +119,10 @@ func New(cfg Config) *Server {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	ending, end := context.WithCancelCause(context.Background())
-	s := &Server{log: cfg.Log, mux: http.NewServeMux(), pair: cfg.Pair, stale: cfg.Stale, isCatchingUp: cfg.IsCatchingUp, isPeerInSync: cfg.IsPeerInSync, origin: http.NewCrossOriginProtection(), beginShutdown: end}
+	s := &Server{
+		log: cfg.Log, mux: http.NewServeMux(), pair: cfg.Pair, origin: http.NewCrossOriginProtection(), beginShutdown: end,
+		stale: cfg.Stale, isCatchingUp: cfg.IsCatchingUp, isPeerInSync: cfg.IsPeerInSync, isPeerFull: cfg.IsPeerFull,
+	}
 	gateConfig := admission.Config{
 		Keeper: cfg.Keeper, Shared: cfg.Shared, Hosts: cfg.Hosts, Proxies: cfg.Proxies, Limits: cfg.Limits, Log: cfg.Log,
 	}

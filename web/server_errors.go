@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -116,8 +117,9 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if p.Status == http.StatusUnauthorized {
 		h.Set("WWW-Authenticate", auth.Challenge)
 	}
-	if p.Status == http.StatusInsufficientStorage && s.isPeerInSync != nil && s.isPeerInSync() {
+	if s.mayPeerServe(r, jobs.Code(p.Code)) {
 		h[api.HeaderPeerInSync] = headerTrue
+		closeAfterResponse(w) // through a TCP balancer, only a new connection can reach the peer
 	}
 	switch {
 	case p.Status == http.StatusRequestEntityTooLarge, p.Status == http.StatusRequestTimeout:
@@ -136,6 +138,19 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	limitDrainTime(w, r)
 	w.WriteHeader(p.Status)
 	_, _ = w.Write(b) // a client disconnect is not an error
+}
+
+// mayPeerServe reports whether a client should repeat r, which this node has refused, in order to reach the peer.
+func (s *Server) mayPeerServe(r *http.Request, code jobs.Code) bool {
+	if code != jobs.CodeDiskFull && code != jobs.CodeStopping {
+		return false
+	}
+
+	isNewJob := code == jobs.CodeDiskFull && slices.Contains(submitRoutes, r.Pattern)
+	if isNewJob && s.isPeerFull != nil && s.isPeerFull() {
+		return false
+	}
+	return s.isPeerInSync != nil && s.isPeerInSync()
 }
 
 // closeIfDiskFull closes the connection after the response if err is a lack of space. The peer may have room, but

@@ -170,7 +170,8 @@ type virtualNode struct {
 	disk        *sizedDisk   // if not nil, replaces diskBytes and isShort
 	lastFreeze  atomic.Pointer[timeSpan]
 	fuse        fuse
-	isShort     atomic.Bool // the disk is within its reserve
+	isFull      atomic.Bool // the disk is just within its reserve
+	isShort     atomic.Bool // the disk is within half of its reserve
 	uplink      link        // to the peer
 	protocol    int         // announced from the next start; 0 means the newest
 	dsn         string      // more options for the store, from the next start

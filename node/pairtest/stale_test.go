@@ -25,6 +25,9 @@ func (n *virtualNode) statDisk(string) (disk.Space, error) {
 	}
 
 	volume := disk.Space{Free: 1 << 30, Total: cmp.Or(n.diskBytes.Load(), 1<<30)}
+	if n.isFull.Load() {
+		volume.Free = volume.Reserve() - 1
+	}
 	if n.isShort.Load() {
 		volume.Free = volume.Reserve()/2 - 1
 	}

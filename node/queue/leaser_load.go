@@ -12,15 +12,16 @@ import (
 // Done and Arriving are jobs per 1,000 s. FreeLanes is the workers' cores minus their leases.
 func (l *leaser) Load() peersync.Load {
 	localCounts, f := l.store.JobTable.CountsOf(l.node), l.meter.lastFlow()
+	disk := l.store.JobTable.Disk()
 	storage := wire.StorageWorks
-	if l.store.JobTable.Disk().Short {
+	if disk.Short {
 		storage = wire.StorageFails
 	}
 	isBehind := l.pair.Behind() != nil
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	load := peersync.Load{
-		Leased: int64(l.table.Leased()), Remaining: localCounts.Remaining, Storage: storage, IsDiskSlow: l.store.JobTable.IsDiskSlow(),
+		Leased: int64(l.table.Leased()), Remaining: localCounts.Remaining, Storage: storage, IsFull: disk.Full != nil, IsDiskSlow: l.store.JobTable.IsDiskSlow(),
 		Rate: int64(min(f.Iterations, 1<<62)), Done: int64(f.Completed * 1000), Arriving: int64(f.Arriving * 1000), Incoming: int64(min(f.Incoming, 1<<62)),
 	}
 	if l.fleetState != nil {

@@ -213,6 +213,7 @@ const (
 	helloWorkerHashes // 4 bytes each
 	helloHeads        // three varints for each priority
 	helloSlowDisk
+	helloFull
 )
 
 var helloNames = []string{
@@ -225,7 +226,7 @@ var helloNames = []string{
 	helloParked: "parked", helloParkedFor: "parked_for", helloStorage: "storage", helloStale: "stale", helloBehind: "behind",
 	helloMinRetention: "min_retention", helloWantedFloor: "wanted_floor",
 	helloUnsaved: "unsaved", helloLongestLeft: "longest_left", helloJobRate: "job_rate", helloWorkerHashes: "worker_hashes",
-	helloHeads: "heads", helloSlowDisk: "slow_disk",
+	helloHeads: "heads", helloSlowDisk: "slow_disk", helloFull: "full",
 }
 
 // AppendHello appends the frame of h.
@@ -399,7 +400,8 @@ func appendLoad(b []byte, l *Load) []byte {
 	}
 	b = appendBytes(b, helloWorkerHashes, hashes)
 	b = appendBytes(b, helloHeads, encodeHeads(l.Heads))
-	return appendFlag(b, helloSlowDisk, l.IsDiskSlow)
+	b = appendFlag(b, helloSlowDisk, l.IsDiskSlow)
+	return appendFlag(b, helloFull, l.IsFull)
 }
 
 func encodeHeads(heads *lease.Heads) (b []byte) {
@@ -482,6 +484,8 @@ func (l *Load) decodeField(key uint64, val []byte) (err error) {
 		l.IsBehind, err = readFlag(val)
 	case helloSlowDisk:
 		l.IsDiskSlow, err = readFlag(val)
+	case helloFull:
+		l.IsFull, err = readFlag(val)
 	case helloFleet:
 		if len(val) > maxFleet {
 			return fmt.Errorf("has %d bytes, at most %d", len(val), maxFleet)

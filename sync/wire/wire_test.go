@@ -188,7 +188,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 		if n := rng.IntN(4); n > 0 {
 			load.Fleet = make([]byte, (n-1)*maxFleet/2)
 			load.Unsaved, load.LongestLeft, load.JobRate = rng.Uint64(), rng.Uint64(), rng.Uint64()
-			load.IsDiskSlow = true
+			load.IsDiskSlow, load.IsFull = true, n > 1
 			load.Heads = new(lease.Heads)
 			load.Heads[3*n] = lease.Head{Deadline: -num(), Left: rng.Uint64(), Longest: rng.Uint64()}
 			load.WorkerHashes = append(make([]uint32, maxWorkerHashes/n-1), rng.Uint32())

@@ -28,7 +28,8 @@ const (
 	// of date. It is "catching-up", except in a 503, once a node has been catching up for a second beside a peer that serves.
 	// With either value, a client should prefer the peer.
 	HeaderStale = "Workmanager-Stale"
-	// HeaderPeerInSync is "true" in a 507 of a node whose peer is in sync, and so may have room for the request.
+	// HeaderPeerInSync is "true" in a 507 or a stopping 503 of a node whose peer is in sync, and so may serve the request.
+	// It is absent from the 507 for a new job if the peer refuses new jobs too.
 	HeaderPeerInSync = "Workmanager-Peer-In-Sync"
 
 	// HeaderLookup, in a request for a LeaseBatch, names a kind. See BatchJob.Found.

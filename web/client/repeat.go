@@ -43,11 +43,12 @@ func (c *Client) takeRepeat(budget *repeatBudget, node *url.URL, size int64, res
 
 // mayPeerServe reports whether resp is a refusal that does not hold for the node's peer.
 func mayPeerServe(resp *http.Response) bool {
+	isPeerInSync := resp.Header.Get(api.HeaderPeerInSync) != ""
 	switch resp.StatusCode {
 	case http.StatusServiceUnavailable:
-		return isStale(resp)
+		return isPeerInSync || isStale(resp)
 	case http.StatusInsufficientStorage:
-		return resp.Header.Get(api.HeaderPeerInSync) != ""
+		return isPeerInSync
 	}
 	return false
 }

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -32,6 +33,10 @@ func (n *refuser) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 
 	header := http.Header{"Content-Type": {api.MediaProblem}, "Retry-After": {"1"}, n.mark: {"true"}}
+	if n.status == http.StatusInsufficientStorage && r.URL.Path == "/v1/jobs/batch" { // a full node refuses each line
+		body := io.NopCloser(strings.NewReader(`{"line": 1, "error": {"status": 507, "code": "disk_full", "detail": "the reason"}}` + "\n"))
+		return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {api.MediaNDJSON}}, Body: body, Close: true, Request: r}, nil
+	}
 	body := io.NopCloser(strings.NewReader(`{"code": "unavailable", "detail": "the reason"}`))
 	return &http.Response{StatusCode: n.status, Header: header, Body: body, Request: r}, nil
 }
@@ -43,7 +48,8 @@ func submitData(t *testing.T, c *client.Client, input client.Data) error {
 
 func batchOfSize(t *testing.T, c *client.Client, size int) (err error) {
 	batch := []client.Submission{{Data: make([]byte, size), Iterations: 1}}
-	for _, err = range c.Batch(t.Context(), slices.Values(batch), jobs.AckDefault) {
+	for s, batchErr := range c.Batch(t.Context(), slices.Values(batch), jobs.AckDefault) {
+		err = errors.Join(err, batchErr, s.Err)
 	}
 	return err
 }
@@ -66,6 +72,7 @@ func TestRepeat_onlyWhatThePeerMayServe(t *testing.T) {
 	}{
 		"stale":            {refuser{status: 503, mark: api.HeaderStale}, one, 13},
 		"full with a peer": {refuser{status: 507, mark: api.HeaderPeerInSync}, one, 13},
+		"stopping":         {refuser{status: 503, mark: api.HeaderPeerInSync}, one, 13},
 		"slow":             {refuser{status: 503, mark: api.HeaderStale, delay: 2 * time.Second}, one, 3},
 		"busy":             {refuser{status: 503, mark: "Unknown"}, one, 1},
 		"full and alone":   {refuser{status: 507, mark: "Unknown"}, one, 1},
@@ -75,13 +82,16 @@ func TestRepeat_onlyWhatThePeerMayServe(t *testing.T) {
 		for sender, send := range senders {
 			t.Run(name+"/"+sender, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					node := tc.node
+					node, want := tc.node, tc.want
+					if sender == "batch" && node.status == http.StatusInsufficientStorage {
+						want = 1 // a refused line is not repeated
+					}
 					c := &client.Client{URLs: tc.urls, Rounds: 1, HTTP: &http.Client{Transport: &node}}
 					start := time.Now()
 
 					err := send(t, c)
-					if err == nil || !strings.Contains(err.Error(), "the reason") || node.requests != tc.want {
-						t.Errorf("got %v after %d requests, want the refusal after %d", err, node.requests, tc.want)
+					if err == nil || !strings.Contains(err.Error(), "the reason") || node.requests != want {
+						t.Errorf("got %v after %d requests, want the refusal after %d", err, node.requests, want)
 					}
 					if slept := time.Since(start) - time.Duration(node.requests)*node.delay; slept != 0 {
 						t.Errorf("the client slept for %v, want no sleep", slept)
@@ -99,8 +109,8 @@ func TestRepeat_notOfALargeRequest(t *testing.T) {
 		"unknown size": func(c *client.Client) error { return submitData(t, c, unknownSize) },
 		"batch":        func(c *client.Client) error { return batchOfSize(t, c, 1<<20) },
 	} {
-		node := &refuser{status: 507, mark: api.HeaderPeerInSync}
-		c := &client.Client{URLs: []string{"proxy"}, HTTP: &http.Client{Transport: node}}
+		node := &refuser{status: 503, mark: api.HeaderPeerInSync}
+		c := &client.Client{URLs: []string{"proxy"}, Rounds: 1, HTTP: &http.Client{Transport: node}}
 		if err := send(c); err == nil || node.requests != 1 {
 			t.Errorf("%s: got %v after %d requests, want a refusal after 1", name, err, node.requests)
 		}

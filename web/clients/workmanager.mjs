@@ -1698,13 +1698,15 @@ class Node {
     }
     const { detail, code } = parseProblem(status, String(content));
     const isProxyOutage = parse && code === "" && status !== 413;
+    const isPeerInSync = headers["workmanager-peer-in-sync"] === "true";
     if (TEMPORARY_STATUSES.includes(status) || isProxyOutage) {
       const retryAfter = Number(headers["retry-after"]) || 0;
-      return { error: new Unavailable(`${this.url}: ${detail}`, status, code), retryAfter, mayPeerServe: status === 503 && this.cannotStore };
+      const mayPeerServe = status === 503 && (isPeerInSync || this.cannotStore);
+      return { error: new Unavailable(`${this.url}: ${detail}`, status, code), retryAfter, mayPeerServe };
     }
     if (NODE_STATUSES.includes(status) || code === "no_route") {
       const hint = code === "no_route" ? " (the node may need an upgrade)" : "";
-      const mayPeerServe = status === 507 && headers["workmanager-peer-in-sync"] === "true";
+      const mayPeerServe = status === 507 && isPeerInSync;
       return { error: new WorkmanagerError(`${this.url}: ${detail}${hint}`, status, code), mayPeerServe };
     }
     throw new WorkmanagerError(detail, status, code);

@@ -39,7 +39,7 @@ _TEMPORARY_STATUSES = (408, 429, 502, 503, 504)
 _NODE_STATUSES = (401, 405, 421, 500, 507)  # waiting does not help, but the other node may
 
 _STALE_HEADER = "Workmanager-Stale"  # the node is behind its peer: "true" if it cannot store, or "catching-up"
-_PEER_IN_SYNC_HEADER = "Workmanager-Peer-In-Sync"  # in a 507: the peer may have room
+_PEER_IN_SYNC_HEADER = "Workmanager-Peer-In-Sync"  # in a 503 or a 507: the peer may serve the request
 
 # In the thread of an awaitable call, the event that is set when nothing awaits the call any more.
 _cancellation: contextvars.ContextVar[threading.Event | None] = contextvars.ContextVar("cancellation", default=None)
@@ -492,9 +492,9 @@ class _Node:
 
 def _may_peer_serve(response: http.client.HTTPResponse) -> bool:
     """Report whether a response is a refusal that does not hold for the node's peer."""
-    if response.status == 503:
-        return response.getheader(_STALE_HEADER) == "true"
-    return response.status == 507 and response.getheader(_PEER_IN_SYNC_HEADER) == "true"
+    if response.status == 503 and response.getheader(_STALE_HEADER) == "true":
+        return True
+    return response.status in (503, 507) and response.getheader(_PEER_IN_SYNC_HEADER) == "true"
 
 
 def _connect(connection: http.client.HTTPConnection, tls: ssl.SSLContext | None, watch: _Watch) -> None:
