@@ -13,6 +13,7 @@ import (
 
 	"workmanager/jobs/worker"
 	"workmanager/node/internal/display"
+	"workmanager/node/internal/exec"
 	"workmanager/web/client"
 )
 
@@ -43,12 +44,18 @@ const (
 // 10 %.
 //
 // Tune also lets the heap grow to four times the live data before a collection, unless GOGC is set. The live data is
-// small: this gains 6 % on PUT /enqueue and costs 80 MB with a million jobs. Tune changes the whole process; call it
-// once, before Run.
+// small: this gains 6 % on PUT /enqueue and costs 80 MB with a million jobs. Large batches are an exception, so
+// unless GOMEMLIMIT is set, Go gets a soft limit of two thirds of the memory of the machine or container.
+//
+// Tune changes the whole process; call it once, before Run.
 func Tune(cfg Config) {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + cfg.Cores() + diskThreads)
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
+	}
+
+	if memory := exec.MachineMemory(); memory > 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(memory * 2 / 3) // the rest is for SQLite, the program's code and the kernel
 	}
 }
 

@@ -130,7 +130,7 @@ func environmentHelp(commands []*cli.Command) string {
 		"used if the file in WORKMANAGER_CA cannot be read.\n")
 	b.WriteString("\n" + run.HistoryVariable + "=0 keeps nothing of a finished local run without --key.\n")
 	b.WriteString("\nA node with --fleet ec2 reads AWS_REGION, AWS_PROFILE and the other AWS SDK variables.\n" +
-		"NOTIFY_SOCKET and WATCHDOG_USEC (systemd) and GOGC and GOMAXPROCS (Go) also apply.\n")
+		"NOTIFY_SOCKET and WATCHDOG_USEC (systemd) and GOGC, GOMEMLIMIT and GOMAXPROCS (Go) also apply.\n")
 	return b.String()
 }
 
