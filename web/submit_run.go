@@ -56,10 +56,7 @@ func (s *submitServer) runJob(w http.ResponseWriter, r *http.Request, read jobRe
 	switch {
 	case !v.Ended():
 		h.Set("Location", "/v1/jobs/"+id.String())
-		if sub.Group.Mode == jobs.Unique { // a unique job cannot have an idempotency key, so do not suggest one
-			return jobs.Errorf(jobs.CodeNotYet, "job %s is %s after %v. See GET /v1/jobs/%s?wait=50s", id, v.State(), wait, id)
-		}
-		return jobs.Errorf(jobs.CodeNotYet, "job %s is %s after %v. Send the same request with the same Idempotency-Key to wait again, or see GET /v1/jobs/%s?wait=50s", id, v.State(), wait, id)
+		return s.notYetError(&v, wait, sub.Group.Mode)
 	case v.Rank != jobs.Completed:
 		return s.jobError(r.Context(), &v)
 	}
@@ -84,6 +81,20 @@ func (s *submitServer) await(r *http.Request, id jobs.ID, wait time.Duration) (j
 		}
 	}
 	return s.reader.Job(r.Context(), id, 0)
+}
+
+// notYetError returns the error for a job that is still open. A stop is no reason for a 503: the job is stored, and a
+// caller without a key would submit it again.
+func (s *submitServer) notYetError(v *jobs.View, wait time.Duration, mode jobs.GroupMode) error {
+	cause := fmt.Sprintf("job %s is %s after %v", v.ID, v.State(), wait)
+	if wait > 0 && s.gate.Stopping() {
+		cause = fmt.Sprintf("this node is stopping, so it no longer waits for job %s, which is %s and will continue", v.ID, v.State())
+	}
+
+	if mode == jobs.Unique { // a unique job cannot have an idempotency key, so do not suggest one
+		return jobs.Errorf(jobs.CodeNotYet, "%s. See GET /v1/jobs/%s?wait=50s", cause, v.ID)
+	}
+	return jobs.Errorf(jobs.CodeNotYet, "%s. Send the same request with the same Idempotency-Key to wait again, or see GET /v1/jobs/%s?wait=50s", cause, v.ID)
 }
 
 // jobError returns the error for a failed or cancelled job.
