@@ -137,6 +137,7 @@ func (c Config) Cores() int {
 func (c Config) Validate() error {
 	v := validator.New(validator.WithRequiredStructEnabled())
 	v.RegisterTagNameFunc(func(f reflect.StructField) string { return f.Tag.Get("flag") })
+
 	var errs []error
 	if err := v.Struct(c); err != nil {
 		invalid, ok := errors.AsType[validator.ValidationErrors](err)
@@ -147,9 +148,11 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf("--%s %s: %q given", f.Field(), describeRule(f.Tag(), f.Param()), fmt.Sprint(f.Value())))
 		}
 	}
+
 	if c.MinRetention > 0 && c.MinRetention > c.Retention {
 		errs = append(errs, fmt.Errorf("--min-retention must be at most --retention, which is %v: %v given", c.Retention, c.MinRetention))
 	}
+
 	if strings.HasPrefix(c.Listen, unixPrefix) {
 		errs = append(errs, c.checkLocal())
 	} else {
@@ -170,6 +173,7 @@ func (c Config) Validate() error {
 	if len(c.Join) > 0 && c.Gossip == "" {
 		errs = append(errs, errors.New("--join needs --gossip: this node's HOST:PORT, which the peer connects to"))
 	}
+
 	for _, name := range c.AllowHosts {
 		if name != "" && !auth.ValidHost(name) {
 			errs = append(errs, fmt.Errorf("--allow-host must be a host name or an IP address without scheme and port, such as queue.example.com, or *.example.com for all names below it: %q given", name))
@@ -178,7 +182,9 @@ func (c Config) Validate() error {
 	if _, err := auth.ParseProxies(c.TrustedProxies); err != nil {
 		errs = append(errs, err)
 	}
+
 	errs = append(errs, c.checkExposure(), c.checkDebug(), c.Fleet.Check(c.Cluster), c.checkFleetRuns())
+
 	def := jobs.DefaultLimits()
 	for _, l := range []struct {
 		flag string
@@ -199,6 +205,7 @@ func (c Config) Validate() error {
 	if c.Limits.ListJobs < 1 || c.Limits.ResultsJobs < 1 {
 		errs = append(errs, fmt.Errorf("page size limits must be at least 1; the defaults are %d and %d", def.ListJobs, def.ResultsJobs))
 	}
+
 	return errors.Join(errs...)
 }
 

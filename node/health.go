@@ -53,12 +53,14 @@ func (n *Node) notify(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
+
 	interval := notifyInterval
 	if w := n.notifier.watchdog; w > 0 {
 		interval = min(interval, w/3)
 	}
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
+
 	ready, last, failed := "READY=1\n", "", false
 	for {
 		state := ""
@@ -78,10 +80,12 @@ func (n *Node) notify(ctx context.Context) error {
 				state, last = state+"STATUS="+s, s
 			}
 		}
+
 		if err := n.notifier.send(state); err != nil && !failed {
 			failed = true
 			n.log.Warn("cannot notify the service manager", "err", err)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil

@@ -126,6 +126,7 @@ func suggestCommand(words []string, commands []*cli.Command) string {
 			// Only the first word is wrong: for 'jobs get ID', suggest "job get".
 			return c.Name + " " + words[1]
 		}
+
 		names = append(names, c.Names()...)
 		for _, sub := range c.Subcommands {
 			for _, n := range sub.Names() {
@@ -137,9 +138,11 @@ func suggestCommand(words []string, commands []*cli.Command) string {
 			}
 		}
 	}
+
 	if match := suggestName(words[0], slices.Concat(names, nested)); match != "" {
 		return match
 	}
+
 	for _, n := range nested {
 		if strings.HasSuffix(n, " "+strings.ToLower(words[0])) {
 			return n
@@ -187,6 +190,7 @@ func editDistance(a, b string) int {
 	for j := range rows[0] {
 		rows[0][j] = j
 	}
+
 	for i := 1; i <= len(a); i++ {
 		for j := 1; j <= len(b); j++ {
 			changed := rows[i-1][j-1]
@@ -199,6 +203,7 @@ func editDistance(a, b string) int {
 			}
 		}
 	}
+
 	return rows[len(a)][len(b)]
 }
 

@@ -61,10 +61,12 @@ func unknownFlagHint(c *cli.Context, name string) string {
 	if hint := parallelFlagHint(name); hint != "" && isRunCommand(c.Command) {
 		return hint
 	}
+
 	names := []string{"help", "h"}
 	for _, known := range c.Command.Flags {
 		names = append(names, known.Names()...)
 	}
+
 	suggestion := findSynonym(name, names)
 	all := fullApp(new(term.Terminal), nil, nil).Commands // c.App may have only the current command
 	if commands := commandsWithFlag(name, all, ""); suggestion == "" && len(commands) > 0 {
@@ -74,12 +76,14 @@ func unknownFlagHint(c *cli.Context, name string) string {
 		last := len(commands) - 1
 		return withDashes(name) + " is a flag of " + strings.TrimPrefix(strings.Join(commands[:last], ", ")+" and ", " and ") + commands[last] + "."
 	}
+
 	if suggestion == "" {
 		suggestion = suggestName(name, names)
 	}
 	if suggestion == "" {
 		return ""
 	}
+
 	if suggestion == "output" && slices.Contains([]string{term.FormatJSON, term.FormatJSONL, term.FormatTable}, name) {
 		suggestion += " " + name
 	}
@@ -100,12 +104,14 @@ func rewriteValueError(text string) string {
 		if m == nil {
 			continue
 		}
+
 		part := func(name string) string {
 			if i := r.Compiled().SubexpIndex(name); i >= 0 {
 				return m[i]
 			}
 			return ""
 		}
+
 		where, why := part("where"), part("why")
 		if where == "" {
 			where = withDashes(strings.TrimLeft(part("flag"), "-"))
@@ -182,6 +188,7 @@ func checkStringFlags(c *cli.Context) error {
 				values, path = c.Generic(f.Name).(*term.FileNames).List, true
 			}
 		}
+
 		for _, v := range values {
 			if strings.ContainsFunc(v, isInvisible) {
 				return term.Usagef("--%s: %q contains a control character", f.Names()[0], v)

@@ -82,12 +82,14 @@ func (f Config) Check(cluster string) error {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
+
 	if f.Kind != "" && f.Kind != None && !f.On() {
 		return fmt.Errorf("--fleet must be none, process or ec2: %q given", f.Kind)
 	}
 	if !f.On() {
 		return nil
 	}
+
 	cfg, err := f.Plan(cluster)
 	errs = append(errs, err, f.checkHandlerSettings())
 	switch f.Kind {
@@ -115,6 +117,7 @@ func (f Config) Check(cluster string) error {
 		for _, u := range f.Nodes {
 			rejectIf(!strings.HasPrefix(u, "https://") && !strings.HasPrefix(u, "http://"), "--worker-node must be the URL of a node, https://HOST:PORT: %q given", u)
 		}
+
 		if len(cfg.Types) == 0 {
 			cfg.Types = []string{"c7a.large"} // placeholder for Validate; the real types are chosen when the fleet starts
 		}
@@ -125,6 +128,7 @@ func (f Config) Check(cluster string) error {
 			cfg.Cluster = "x" // placeholder, so that Validate does not report the missing name again
 		}
 	}
+
 	return errors.Join(append(errs, cfg.Validate())...)
 }
 
@@ -141,6 +145,7 @@ func (f Config) checkHandlerSettings() error {
 		refuse("worker-public-ip", f.PublicIP)
 		refuse("worker-profile", f.Profile != "")
 	}
+
 	for _, name := range f.Packages {
 		if !awscloud.IsPackageName(name) {
 			errs = append(errs, fmt.Errorf("--worker-packages must be names of Debian packages, such as python3-pil: %q given", name))
@@ -165,6 +170,7 @@ func (f Config) Plan(cluster string) (ec2.Config, error) {
 	case Nothing:
 		cfg.Max = 0
 	}
+
 	if f.Kind == Process {
 		// A process takes a second to start and costs nothing to keep for a while.
 		cfg.Cluster, cfg.Types, cfg.Subnets = "local", []string{Process}, []ec2.Subnet{{ID: "here"}}
@@ -178,18 +184,21 @@ func (f Config) Plan(cluster string) (ec2.Config, error) {
 			cfg.LaunchesPerHour = 3600
 		}
 	}
+
 	if f.Drain != 0 {
 		cfg.Drain = f.Drain
 	}
 	if f.Kind != EC2 {
 		return cfg, nil
 	}
+
 	cfg.TimeScale, cfg.Boot, cfg.MinBoot, cfg.MaxBoot = f.Hurry, f.scaled(cfg.Boot), f.scaled(cfg.MinBoot), f.scaled(cfg.MaxBoot)
 	cfg.Types = f.Types
 	for _, s := range f.Subnets {
 		id, zone, _ := strings.Cut(s, "=")
 		cfg.Subnets = append(cfg.Subnets, ec2.Subnet{ID: id, Zone: zone})
 	}
+
 	var err error
 	cfg.Prices, err = f.prices()
 	return cfg, err

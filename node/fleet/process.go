@@ -49,16 +49,19 @@ func newProcessCloud(cfg Config, deps *Deps) (*processCloud, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--fleet process: find this program: %w", err)
 	}
+
 	name := filepath.Join(deps.DataDir, processLog)
 	// The workers log to a file. The node's stderr may be a pipe, and a write to it would kill them once it is closed.
 	if c.out, err = os.OpenFile(name, os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o600); err != nil {
 		return nil, fmt.Errorf("--fleet process: open the log of the workers: %w", err)
 	}
+
 	file := filepath.Join(deps.DataDir, processesFile)
 	saved, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, errors.Join(fmt.Errorf("--fleet process: %w", err), c.out.Close())
 	}
+
 	config := process.Config{
 		Command: c.workerCommand(program), Env: c.workerEnv, Output: c.out, StopTime: processStopTimeout, Now: deps.Now, Log: deps.Log,
 		Save: func(b []byte) error { return durable.WriteFile(file, b) }, Saved: saved,
@@ -72,6 +75,7 @@ func newProcessCloud(cfg Config, deps *Deps) (*processCloud, error) {
 	if err != nil {
 		return nil, errors.Join(err, c.out.Close())
 	}
+
 	return c, nil
 }
 

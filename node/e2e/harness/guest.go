@@ -54,6 +54,7 @@ type Guest struct {
 func StartGuests(t *testing.T, endpoint string, hurry float64, deaf func(n int) bool) *Guests {
 	t.Helper()
 	Need(t, false, "python3", "awk", "sha256sum")
+
 	g := &Guests{t: t, api: EC2API{endpoint}, dir: t.TempDir(), hurry: hurry, deaf: deaf}
 	stop, done := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -71,6 +72,7 @@ func StartGuests(t *testing.T, endpoint string, hurry float64, deaf func(n int) 
 			}
 		}
 	}()
+
 	t.Cleanup(func() {
 		close(stop)
 		<-done
@@ -82,6 +84,7 @@ func StartGuests(t *testing.T, endpoint string, hurry float64, deaf func(n int) 
 			}
 		}
 	})
+
 	return g
 }
 
@@ -91,6 +94,7 @@ func (g *Guests) look() error {
 	if err != nil {
 		return err
 	}
+
 	for _, i := range shown {
 		x := g.Of(i.ID)
 		alive := i.State == "pending" || i.State == "running"
@@ -198,10 +202,12 @@ func (x *Guest) Processes() []string {
 	if group == "0" {
 		return nil
 	}
+
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return []string{err.Error()}
 	}
+
 	var out []string
 	for _, e := range entries {
 		if _, err := strconv.Atoi(e.Name()); err != nil {
@@ -211,6 +217,7 @@ func (x *Guest) Processes() []string {
 		if err != nil {
 			continue // it has ended meanwhile
 		}
+
 		name, rest, _ := strings.Cut(string(stat), ") ")
 		if f := strings.Fields(rest); len(f) > 2 && f[2] == group && f[0] != "Z" && f[0] != "X" {
 			out = append(out, name+")")
@@ -251,6 +258,7 @@ func (g *Guests) Gone() string {
 	if err != nil {
 		return err.Error()
 	}
+
 	var left []string
 	for _, i := range shown {
 		if i.State != "terminated" {
@@ -262,6 +270,7 @@ func (g *Guests) Gone() string {
 			left = append(left, x.ID+" runs "+p)
 		}
 	}
+
 	return strings.Join(left, ", ")
 }
 
@@ -296,12 +305,14 @@ func (a EC2API) Call(action string, form url.Values, out any) error {
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	req.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential=test/20261126/us-east-1/ec2/aws4_request, SignedHeaders=host, Signature=0")
+
 	c := http.Client{Timeout: 2 * time.Minute} // moto loads much at its first calls
 	resp, err := c.Do(req)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	b, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s: %s, %v: %.500s", action, resp.Status, err, b)
@@ -324,6 +335,7 @@ func (a EC2API) instances() ([]shownInstance, error) {
 		if err := a.Call("DescribeInstances", form, &page); err != nil {
 			return nil, err
 		}
+
 		all = append(all, page.Instances...)
 		if page.Next == "" {
 			return all, nil

@@ -36,6 +36,7 @@ func Main(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
+
 	// No test asks anybody but those that it starts: not the instance metadata
 	// service, on an instance, too, and not AWS.
 	for k, v := range map[string]string{"AWS_EC2_METADATA_DISABLED": "true", "AWS_ENDPOINT_URL": "http://127.0.0.1:1", "AWS_ENDPOINT_URL_EC2": ""} {
@@ -44,15 +45,18 @@ func Main(m *testing.M) int {
 			return 1
 		}
 	}
+
 	// These tests mostly wait, so more of them can run at once than there are cores.
 	// This only changes the default: m.Run parses -parallel afterwards.
 	if err := flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0)))); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+
 	if Binary = os.Getenv("WORKMANAGER_E2E_BINARY"); Binary != "" && !Raced {
 		return m.Run()
 	}
+
 	Binary = filepath.Join(dir, "workmanager")
 	// Unlike go build, go run caches the linked binary, so the packages of tests share one.
 	// In a test build, hash workers keep their normal priority.
@@ -62,11 +66,13 @@ func Main(m *testing.M) int {
 		args = append(args, "-race", "-gcflags=modernc.org/sqlite/lib=-race=false",
 			"-gcflags=modernc.org/libc=-race=false", "-gcflags=modernc.org/memory=-race=false")
 	}
+
 	build := exec.Command("go", append(args, "workmanager", Binary)...)
 	if out, err := build.CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "%v: %v\n%s", build.Args, err, out)
 		return 1
 	}
+
 	return m.Run()
 }
 

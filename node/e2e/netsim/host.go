@@ -39,6 +39,7 @@ func (n *Net) Host(ip string) *Host {
 	if err != nil || !addr.Is4() {
 		n.t.Fatalf("host %s: not an IPv4 address", ip)
 	}
+
 	h := &Host{IP: ip, net: n, do: make(chan func()), gone: make(chan struct{})}
 	up := make(chan error, 1)
 	onThread(func() {
@@ -57,6 +58,7 @@ func (n *Net) Host(ip string) *Host {
 	if err := <-up; err != nil {
 		n.t.Fatalf("host %s: %v", ip, err)
 	}
+
 	n.mu.Lock()
 	taken := n.hosts[addr.As4()] != nil
 	if !taken {
@@ -67,6 +69,7 @@ func (n *Net) Host(ip string) *Host {
 		_ = h.tun.Close() // unused
 		n.t.Fatalf("host %s: there is one already", ip)
 	}
+
 	n.running.Go(h.read)
 	return h
 }
@@ -175,6 +178,7 @@ func (h *Host) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	if err != nil || !to.Addr().Is4() {
 		return nil, fmt.Errorf("dial %s from host %s: not an IPv4 address and port", addr, h.IP)
 	}
+
 	var fd int
 	h.Do(func() { // a socket belongs to the namespace in which it was made
 		fd, err = syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
@@ -182,6 +186,7 @@ func (h *Host) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
+
 	err = syscall.Connect(fd, &syscall.SockaddrInet4{Port: int(to.Port()), Addr: to.Addr().As4()})
 	f := os.NewFile(uintptr(fd), addr)
 	defer f.Close() // FileConn duplicates the descriptor
@@ -191,6 +196,7 @@ func (h *Host) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial %s from host %s: %w", addr, h.IP, err)
 	}
+
 	conn, err := net.FileConn(f)
 	if err == nil {
 		err = conn.(*net.TCPConn).SetNoDelay(true)
@@ -239,6 +245,7 @@ func onThread(f func()) {
 			f()
 			return
 		}
+
 		// The main thread never exits, and /proc/self shows its namespaces. Hold the main thread
 		// so that f gets another.
 		elsewhere := make(chan struct{})
@@ -268,6 +275,7 @@ func openTUN() (*os.File, error) {
 	if err != nil {
 		return nil, &os.PathError{Op: "open", Path: name, Err: err}
 	}
+
 	req := struct { // ifreq
 		name  [syscall.IFNAMSIZ]byte
 		flags uint16
@@ -278,5 +286,6 @@ func openTUN() (*os.File, error) {
 		_ = syscall.Close(fd) // the earlier error is returned
 		return nil, os.NewSyscallError("TUNSETIFF", errno)
 	}
+
 	return os.NewFile(uintptr(fd), name), nil
 }

@@ -212,11 +212,14 @@ func (n *Net) forward(from *Host, p []byte) {
 	if len(p) < 20 || p[0]>>4 != 4 {
 		return
 	}
+
 	n.mu.Lock()
 	to := n.hosts[[4]byte(p[16:20])]
 	rules := n.links[link{from, to}]
 	n.mu.Unlock()
+
 	i := slices.IndexFunc(rules, func(r *limited) bool { return r.Match == nil || r.Match(p) })
+
 	n.mu.Lock()
 	atOnce := true
 	switch {
@@ -229,6 +232,7 @@ func (n *Net) forward(from *Host, p []byte) {
 		n.stats.Forwarded++
 	}
 	n.mu.Unlock()
+
 	if atOnce {
 		to.write(p)
 	}
@@ -241,6 +245,7 @@ func (n *Net) apply(r *limited, to *Host, p []byte) (atOnce bool) {
 		n.stats.Cut++
 		return false
 	}
+
 	// Every packet draws all of them: another probability does not shift the others.
 	lost, dup, corrupt, where, reorder, jitter := n.rng.Float64(), n.rng.Float64(), n.rng.Float64(),
 		n.rng.Float64(), n.rng.Float64(), n.rng.Float64()
@@ -253,6 +258,7 @@ func (n *Net) apply(r *limited, to *Host, p []byte) (atOnce bool) {
 		bit := int(where * float64(len(p)*8))
 		p[bit/8] ^= 1 << (bit % 8)
 	}
+
 	now := time.Now()
 	due := now
 	if r.RateBps > 0 {
@@ -266,11 +272,13 @@ func (n *Net) apply(r *limited, to *Host, p []byte) (atOnce bool) {
 		r.busy = r.busy.Add(time.Duration(int64(len(p)) * int64(time.Second) / r.RateBps))
 		due = r.busy
 	}
+
 	due = due.Add(r.Delay + time.Duration(jitter*float64(r.Jitter)))
 	if reorder < r.Reorder {
 		n.stats.Reordered++
 		due = due.Add(r.ReorderBy)
 	}
+
 	n.stats.Forwarded++
 	if atOnce = !due.After(now); !atOnce {
 		n.push(due, to, p)
@@ -310,9 +318,11 @@ func (n *Net) deliver() {
 			wait = time.Hour
 		}
 		n.mu.Unlock()
+
 		for _, p := range due {
 			p.to.write(p.data)
 		}
+
 		timer.Reset(wait)
 		select {
 		case <-timer.C:

@@ -119,6 +119,7 @@ func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 		Killed: exit.Killed, KilledInGroup: exit.KilledInGroup, HasSurvivor: exit.HasSurvivor, Changed: exit.Changed,
 		Usage: jobs.Usage{CPUSeconds: float64(exit.CPU.Microseconds()) / 1e6, MaxRSSBytes: exit.Memory},
 	}
+
 	var reason string
 	switch {
 	case errors.Is(err, command.ErrTooLarge):
@@ -137,6 +138,7 @@ func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 	default:
 		reason = explainExit(s.Command, exit, got.Stderr)
 	}
+
 	if !s.KeepFailedOutput {
 		defer r.Close()
 	}

@@ -49,6 +49,7 @@ func (d Dialect) Split(text string) (words []string, err error) {
 			word = nil
 		}
 	}
+
 	if word != nil {
 		words = append(words, string(word))
 	}

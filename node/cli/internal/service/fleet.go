@@ -26,6 +26,7 @@ func FleetCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 		}
 		return c
 	}
+
 	return &cli.Command{
 		Name:  "fleet",
 		Usage: "inspect and control the instances of the fleet",
@@ -68,6 +69,7 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 		_, err := fmt.Fprintln(ui.Stdout, "This node has no fleet.")
 		return err
 	}
+
 	fmt.Fprintln(ui.Stdout, fleetLine(fleet))
 	if fleet.Held != "" && fleet.Paused == "" {
 		fmt.Fprintf(ui.Stdout, "Limited by %s.\n", fleet.Held)
@@ -75,12 +77,14 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 	if fleet.Paused != "" {
 		fmt.Fprintf(ui.Stdout, "Launches are paused: %s.\n", fleet.Paused)
 	}
+
 	if fleet.Programs != nil {
 		printUnrunnable(ui.Stdout, fleet.Programs)
 		for _, v := range fleet.Programs.Failures {
 			fmt.Fprintf(ui.Stdout, "%s failed to start: 'workmanager fleet explain' shows the error.\n", v.Kind)
 		}
 	}
+
 	header, rows := fleetTable(fleet, time.Now())
 	return term.PrintTable(ui.Stdout, header, rows)
 }
@@ -92,10 +96,12 @@ func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][
 	if fleet.Kind == node.FleetProcess {
 		header = []string{"WORKER", "STATE", "JOBS", "SEEN"}
 	}
+
 	hasHandlers := slices.ContainsFunc(fleet.Instances, func(i api.Instance) bool { return i.Handlers != "" })
 	if hasHandlers {
 		header = append(header, "HANDLERS")
 	}
+
 	for _, i := range fleet.Instances {
 		market := "on demand"
 		if i.Spot {
@@ -108,6 +114,7 @@ func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][
 		if i.Type == "" { // an instance without a type is known only from its worker's reports
 			market = ""
 		}
+
 		age, seen := "unknown", ""
 		if i.LaunchedAt != nil {
 			age = display.Duration(now.Sub(*i.LaunchedAt))
@@ -115,6 +122,7 @@ func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][
 		if i.SeenAt != nil {
 			seen = display.Duration(now.Sub(*i.SeenAt)) + " ago"
 		}
+
 		load := fmt.Sprintf("%d/%d", i.Leases, i.Lanes)
 		row := []any{i.ID, i.State, slot, cmp.Or(i.Type, "unknown"), i.Zone, market, load, age, seen, formatHourlyPrice(i.PricePerHour)}
 		if fleet.Kind == node.FleetProcess {
@@ -125,6 +133,7 @@ func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][
 		}
 		rows = append(rows, row)
 	}
+
 	return header, rows
 }
 
@@ -139,6 +148,7 @@ func fleetLine(f api.FleetStatus) string {
 	if f.Kind == node.FleetProcess {
 		return line + " The workers are local processes."
 	}
+
 	price, spent := "Price unknown", fmt.Sprintf("$%.2f today", f.SpentToday)
 	if f.PricePerHour != nil {
 		price = formatHourlyPrice(f.PricePerHour) + " now, list price without volumes"
@@ -151,6 +161,7 @@ func fleetLine(f api.FleetStatus) string {
 	case f.SpentUnknown:
 		spent = "today's cost is unknown"
 	}
+
 	return line + " " + price + "; " + spent + "."
 }
 
@@ -167,12 +178,14 @@ func fleetExplain(c *cli.Context, ui *term.Terminal, private PrivateNode) error 
 	if limit < 1 {
 		return term.Usagef("--limit must be at least 1: %d given", limit)
 	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	f, err := cl.Fleet(c.Context)
 	if err != nil {
 		return err
 	}
+
 	f.Decisions = f.Decisions[:min(limit, len(f.Decisions))]
 	switch term.Format(c) {
 	case term.FormatJSON:
@@ -187,6 +200,7 @@ func fleetExplain(c *cli.Context, ui *term.Terminal, private PrivateNode) error 
 		}
 		return term.PrintLines(ui.Stdout, term.FormatJSONL, f.Decisions, nil)
 	}
+
 	switch {
 	case f.Kind == "none":
 		fmt.Fprintln(ui.Stdout, "This node has no fleet.")
@@ -197,6 +211,7 @@ func fleetExplain(c *cli.Context, ui *term.Terminal, private PrivateNode) error 
 			return err
 		}
 	}
+
 	for _, d := range f.Decisions {
 		printExplanation(ui.Stdout, d)
 	}
@@ -206,6 +221,7 @@ func fleetExplain(c *cli.Context, ui *term.Terminal, private PrivateNode) error 
 // explainPrograms prints the backlog of each kind and its estimated cost.
 func explainPrograms(stdout io.Writer, f api.FleetStatus) error {
 	span := func(seconds float64) string { return display.Duration(display.Seconds(min(seconds, 9e9))) }
+
 	var rows [][]any
 	for _, k := range f.Programs.Kinds {
 		run := fmt.Sprintf("%.3g s", k.RunSeconds)
@@ -217,15 +233,18 @@ func explainPrograms(stdout io.Writer, f api.FleetStatus) error {
 		}
 		rows = append(rows, []any{k.Kind, jobs.Commas(k.Queued), jobs.Commas(k.Running), run})
 	}
+
 	if len(rows) > 0 {
 		if err := term.PrintTable(stdout, []string{"KIND", "QUEUED", "RUNNING", "DURATION"}, rows); err != nil {
 			return err
 		}
 	}
+
 	printUnrunnable(stdout, f.Programs)
 	for _, v := range f.Programs.Failures {
 		printFailure(stdout, v)
 	}
+
 	cost := ""
 	if d := f.Programs.Dollars; d != nil {
 		cost = fmt.Sprintf(": about $%.4f on top of today's $%.4f", *d, f.SpentToday)
@@ -235,6 +254,7 @@ func explainPrograms(stdout io.Writer, f api.FleetStatus) error {
 	if s := f.Programs.MachineSeconds; s > 0 {
 		fmt.Fprintf(stdout, "These jobs need %s of machine time, including boot and idle time%s.\n", span(s), cost)
 	}
+
 	_, err := fmt.Fprintln(stdout)
 	return err
 }
@@ -289,8 +309,10 @@ func fleetAction(c *cli.Context, ui *term.Terminal, private PrivateNode, action 
 	} else if err := term.NoArgs(c); err != nil {
 		return err
 	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
+
 	var f api.FleetStatus
 	for _, id := range instances {
 		var err error
@@ -298,6 +320,7 @@ func fleetAction(c *cli.Context, ui *term.Terminal, private PrivateNode, action 
 			return term.WithNotFoundHint(err, "'workmanager fleet ls' lists the instances")
 		}
 	}
+
 	f.Decisions = nil
 	return printFleet(ui, term.Format(c), f)
 }

@@ -29,6 +29,7 @@ func openInputs(ui *term.Terminal, names []string) (in []jobInput, cleanup func(
 			cleanup = func() {}
 		}
 	}()
+
 	stdin := false
 	for _, name := range names {
 		if name == "-" {
@@ -44,6 +45,7 @@ func openInputs(ui *term.Terminal, names []string) (in []jobInput, cleanup func(
 			in = append(in, jobInput{name: "-", data: data})
 			continue
 		}
+
 		data := client.File(name)
 		body, _, err := data()
 		if err != nil {
@@ -52,6 +54,7 @@ func openInputs(ui *term.Terminal, names []string) (in []jobInput, cleanup func(
 		body.Close()
 		in = append(in, jobInput{name: name, data: data})
 	}
+
 	return in, cleanup, nil
 }
 
@@ -66,6 +69,7 @@ func spool(r io.Reader) (client.Data, func(), error) {
 	if len(head) <= maxStdinMemoryBytes {
 		return client.Bytes(head), func() {}, nil
 	}
+
 	f, err := os.CreateTemp("", "workmanager-stdin-*")
 	if err != nil {
 		return nil, nil, fmt.Errorf("buffer stdin in a temporary file: %w", err)
@@ -77,11 +81,13 @@ func spool(r io.Reader) (client.Data, func(), error) {
 			_ = os.Remove(f.Name()) // best effort; the command is exiting
 		}
 	}
+
 	n, err := io.Copy(f, io.MultiReader(bytes.NewReader(head), r))
 	if err != nil {
 		free()
 		return nil, nil, fmt.Errorf("buffer stdin in a temporary file: %w", err)
 	}
+
 	return func() (io.ReadCloser, int64, error) {
 		return io.NopCloser(io.NewSectionReader(f, 0, n)), n, nil
 	}, free, nil

@@ -91,9 +91,11 @@ func jobCancel(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if c.Bool("purge") {
 		action = api.DoPurge
 	}
+
 	return applyAction(c, ui, private, api.ActionRequest{Do: action}, func(c *cli.Context) error {
 		cl, done := clientOrPrivate(c, private)
 		defer done()
+
 		ids, err := readJobs(c, ui, cl, changeByID)
 		if err != nil {
 			return err
@@ -102,6 +104,7 @@ func jobCancel(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		if err != nil {
 			return err
 		}
+
 		return eachJobInOrder(c, ui, ids, order, func(id jobs.ID) (jobs.View, error) {
 			return cl.Cancel(c.Context, id, action == api.DoPurge, jobs.AckDefault)
 		})
@@ -139,8 +142,10 @@ func jobReceipt(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if c.NArg() != 1 {
 		return term.Usagef("job receipt needs one ID, got %d arguments", c.NArg())
 	}
+
 	cl, done := clientOrPrivate(c, private)
 	defer done()
+
 	id, err := resolveJob(c, ui, cl, c.Args().First(), readByID)
 	if err != nil {
 		return err
@@ -149,6 +154,7 @@ func jobReceipt(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if err != nil {
 		return err
 	}
+
 	if term.Format(c) == term.FormatTable { // table format prints the signed lines unchanged
 		_, err = fmt.Fprintf(ui.Stdout, "%spublic_key %x\nsignature %x\n", r.Canonical(), r.PublicKey, r.Signature)
 		return err
@@ -172,6 +178,7 @@ func eachJobInOrder(c *cli.Context, ui *term.Terminal, ids []jobs.ID, order []in
 			returned[i] = v
 			continue
 		}
+
 		if first == nil {
 			first = err
 		} else {
@@ -181,6 +188,7 @@ func eachJobInOrder(c *cli.Context, ui *term.Terminal, ids []jobs.ID, order []in
 			break
 		}
 	}
+
 	var list jobs.List
 	for _, i := range slices.Sorted(maps.Keys(returned)) {
 		list.Jobs = append(list.Jobs, returned[i])
@@ -200,11 +208,13 @@ func printJob(stdout io.Writer, v jobs.View, d api.JobDetails, node string) erro
 	if v.Task != nil {
 		return printProgramJob(stdout, v, d, node)
 	}
+
 	line := func(name string, value any) {
 		if s := fmt.Sprint(value); s != "" {
 			fmt.Fprintf(stdout, "%-12s%s\n", name, display.Printable(s))
 		}
 	}
+
 	j := wire.JobOf(v)
 	line("id", j.ID)
 	line("state", j.State)
@@ -213,6 +223,7 @@ func printJob(stdout io.Writer, v jobs.View, d api.JobDetails, node string) erro
 	if v.Rate > 0 {
 		line("rate", display.Number(v.Rate)+" it/s, ETA "+display.Duration(v.ETA()))
 	}
+
 	line("owner", j.Owner)
 	line("priority", j.Priority)
 	if j.ResumedFrom > 0 {
@@ -221,6 +232,7 @@ func printJob(stdout io.Writer, v jobs.View, d api.JobDetails, node string) erro
 	if j.Checkpoints > 0 {
 		line("checkpoints", j.Checkpoints)
 	}
+
 	line("value", j.Value)
 	line("error", j.Error)
 	line("durability", j.Durability+reasonSuffix(j.DurabilityReason))
@@ -233,6 +245,7 @@ func printJob(stdout io.Writer, v jobs.View, d api.JobDetails, node string) erro
 	if j.Purged {
 		line("purged", "yes")
 	}
+
 	line("created", j.CreatedAt.Local().Format(timeLayout))
 	if j.FinishedAt != nil {
 		line("finished", fmt.Sprintf("%s, after %s", j.FinishedAt.Local().Format(timeLayout), display.Duration(j.FinishedAt.Sub(j.CreatedAt))))
@@ -252,12 +265,15 @@ func reasonSuffix(s string) string {
 func jobWait(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	cl, done := clientOrPrivate(c, private)
 	defer done()
+
 	ids, err := readJobs(c, ui, cl, readByID)
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := withTimeout(c.Context, c.Duration("timeout"), "the jobs keep running; repeat the command to wait again")
 	defer cancel()
+
 	m, stopMeter := ui.StartMeter(c, "jobs", len(ids))
 	var list jobs.List
 	err = awaitAll(ctx, ui, cl, ids, m, func(_ int, v jobs.View) error {
@@ -265,6 +281,7 @@ func jobWait(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		return nil
 	})
 	stopMeter()
+
 	if len(list.Jobs) > 0 || err == nil {
 		err = cmp.Or(err, printJobs(ui.Stdout, term.Format(c), list))
 	}

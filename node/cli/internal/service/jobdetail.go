@@ -31,16 +31,19 @@ func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []
 	if !slices.ContainsFunc(list, func(v jobs.View) bool { return !v.Ended() }) {
 		return out
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, detailTimeout)
 	defer cancel()
 	l, err := cl.Kinds(ctx, api.JobFilter{}, 0)
 	if err != nil {
 		return out
 	}
+
 	kinds := map[string]api.Kind{}
 	for _, k := range l.Kinds {
 		kinds[k.Kind] = k
 	}
+
 	var queued []int
 	for i, v := range list {
 		switch k, known := kinds[cmp.Or(v.Kind, jobs.ChainKind)]; {
@@ -63,6 +66,7 @@ func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []
 			queued = append(queued, i)
 		}
 	}
+
 	forEach(ctx, len(queued), positionFetchers, func(i int) {
 		if e, err := cl.Explain(ctx, list[queued[i]].ID); err == nil {
 			out[queued[i]] = describePosition(e)

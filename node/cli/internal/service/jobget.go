@@ -31,6 +31,7 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 			}
 		}
 	}
+
 	j, t := wire.JobOf(v), v.Task
 	state := string(v.State())
 	switch {
@@ -42,6 +43,7 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 	if j.FinishedAt != nil {
 		state += ", " + formatLocalTime(*j.FinishedAt, time.TimeOnly)
 	}
+
 	field("name", j.Name)
 	field("state", state)
 	if !t.RunAt.IsZero() {
@@ -50,12 +52,14 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 	if v.Rank == jobs.Failed {
 		field("cause", failureCause(t, d))
 	}
+
 	field("command", term.ShellLine(d.Command...))
 	if len(d.Command) == 0 || d.Command[0] != j.Kind {
 		field("kind", j.Kind) // the name by which workers select the job
 	}
 	field("files", term.ShellLine(d.Files...))
 	field("env", term.ShellLine(d.Env...))
+
 	if j.Run != "" {
 		field("run", joinNonEmpty(", by ", trimRunSuffix(j.Run), j.Owner))
 	} else {
@@ -64,6 +68,7 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 	if t.Tags.Label != trimRunSuffix(j.Run) {
 		field("label", t.Tags.Label)
 	}
+
 	switch {
 	case j.Unique:
 		field("group", j.Group+", unique")
@@ -78,9 +83,11 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 	if d.Behind > 0 {
 		field("blocks", describeBehind(&j, &d, node))
 	}
+
 	if j.Priority > 0 {
 		field("priority", fmt.Sprint(j.Priority))
 	}
+
 	in, out := cmp.Or(d.Input, &api.JobContent{}), cmp.Or(d.Output, &api.JobContent{})
 	input, output := "none", "none"
 	if t.Input.Size > 0 {
@@ -96,14 +103,17 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 			output += ", expired"
 		}
 	}
+
 	field("input", input)
 	field("output", output)
 	field("attempts", attemptLines(t.Tries)...)
+
 	stderr := strings.FieldsFunc(d.StderrTail, func(r rune) bool { return r == '\n' || r == '\r' })
 	if len(stderr) > stderrTailLines {
 		stderr = append(stderr[len(stderr)-stderrTailLines:], fmt.Sprintf("(last %d lines; all: workmanager job stderr %s)", stderrTailLines, j.ID+node))
 	}
 	field("stderr", stderr...)
+
 	hasRunCommand := j.Run != "" && hasKnownCommand(&j, &d)
 	if in.Type != "" || hasRunCommand {
 		field("reproduce", reproduceCommand(&j, &d, node)...)
@@ -112,6 +122,7 @@ func printProgramJob(stdout io.Writer, v jobs.View, d api.JobDetails, node strin
 	if v.Rank == jobs.Failed && j.LocalOnly {
 		field("retry", "run the same 'workmanager run' command again; no worker can take this job")
 	}
+
 	field("stored", j.Durability+reasonSuffix(j.DurabilityReason)) // whether the job is on both nodes' disks or on one
 	field("id", j.ID)
 	_, err := io.WriteString(stdout, b.String())

@@ -50,16 +50,19 @@ func logsCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 func jobLogs(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	cl, done := clientOrPrivate(c, private)
 	defer done()
+
 	id, err := jobArg(c, ui, cl)
 	if err != nil {
 		return err
 	}
+
 	out := &logPrinter{
 		ui: ui, format: term.Format(c), follows: c.Bool("follow"),
 		stdout: logStream{name: "stdout", w: ui.Stdout, isTerminal: screen.IsTerminal(ui.Stdout)},
 		stderr: logStream{name: "stderr", w: ui.Stderr, isTerminal: screen.IsTerminal(ui.Stderr)},
 	}
 	defer out.close()
+
 	for cursor := ""; ; {
 		part, err := cl.Logs(c.Context, id, cursor)
 		switch {
@@ -79,12 +82,14 @@ func jobLogs(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 			if err := out.print(&part); err != nil || part.Ended || !out.follows {
 				return err
 			}
+
 			isFirst := cursor == ""
 			// Read again at once after the first response. The node recognizes a follower only when it sends a cursor.
 			if cursor = part.Cursor; isFirst {
 				continue
 			}
 		}
+
 		if err := ctxtime.Sleep(c.Context, logPollInterval); err != nil {
 			return err
 		}
@@ -145,6 +150,7 @@ func (l *logPrinter) explain(ctx context.Context, cl *client.Client, id jobs.ID)
 func (l *logPrinter) print(part *api.JobLogs) error {
 	hasChanged := part.State != l.state || part.Ended || part.NewAttempt || part.Error != "" || hasContent(&part.Stdout) || hasContent(&part.Stderr)
 	l.state = part.State
+
 	switch {
 	case l.format == term.FormatTable:
 	case !l.follows:
@@ -154,12 +160,14 @@ func (l *logPrinter) print(part *api.JobLogs) error {
 	default:
 		return nil
 	}
+
 	if part.NewAttempt {
 		l.printNotice("a new attempt has started")
 	}
 	if err := errors.Join(l.printChunk(&l.stdout, &part.Stdout), l.printChunk(&l.stderr, &part.Stderr)); err != nil {
 		return err
 	}
+
 	if part.Error != "" {
 		l.printNotice("the attempt failed: " + part.Error)
 	}

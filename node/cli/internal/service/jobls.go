@@ -50,6 +50,7 @@ func jobList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if err = cmp.Or(term.NoArgs(c), err); err != nil {
 		return err
 	}
+
 	f := term.Format(c)
 	s := client.Search{JobFilter: filter, Limit: c.Int("limit"), After: c.String("after")}
 	if s.Limit < 1 {
@@ -59,11 +60,13 @@ func jobList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		return err
 	}
 	hasFilter = hasFilter || s.Sort != ""
+
 	cl, done := clientOrPrivate(c, private) // may fall back to the private node
 	defer done()
 	if c.IsSet("by") {
 		return listByError(c, ui, private, cl, s)
 	}
+
 	s.Newest = screen.IsTerminal(ui.Stdout) && (f == term.FormatTable || f == formatWide) && s.After == "" && s.Sort == ""
 	all, totals, err := collectJobs(c, cl, s, hasFilter || s.Newest)
 	if errors.Is(err, client.ErrOldNode) && !hasFilter {
@@ -71,6 +74,7 @@ func jobList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		s.Newest = false
 		all, totals, err = collectJobs(c, cl, s, false)
 	}
+
 	switch {
 	case err != nil:
 	case s.Sort != "" && (f == term.FormatTable || f == formatWide):
@@ -81,6 +85,7 @@ func jobList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	default:
 		err = printJobs(ui.Stdout, f, all)
 	}
+
 	switch {
 	case err != nil:
 		return err
@@ -89,6 +94,7 @@ func jobList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	case all.More && f != term.FormatJSON: // JSON output includes the cursor
 		ui.Say("more jobs match; raise --limit or continue with --after %s", all.Cursor)
 	}
+
 	if all.Apart != "" { // why jobs of the other node may be missing
 		ui.Say("%s", all.Apart)
 	}
@@ -105,6 +111,7 @@ func collectJobs(c *cli.Context, cl *client.Client, s client.Search, find bool) 
 	if find && s.After != "" {
 		_, _, err = cl.Find(c.Context, client.Search{JobFilter: s.JobFilter, Limit: 1})
 	}
+
 	all.More = true
 	for limit := s.Limit; err == nil && all.More && len(all.Jobs) < limit; s.After = all.Cursor {
 		before, matched := all.Jobs, all.Matched
@@ -117,6 +124,7 @@ func collectJobs(c *cli.Context, cl *client.Client, s client.Search, find bool) 
 		all.Jobs, totals = append(before, all.Jobs...), cmp.Or(totals, t)
 		all.Matched = cmp.Or(matched, all.Matched)
 	}
+
 	return all, totals, err
 }
 
@@ -129,6 +137,7 @@ func totalsLine(l jobs.List, t jobs.Totals, state jobs.State) string {
 	if !l.More {
 		return jobs.Plural(shown, "job") + "."
 	}
+
 	count, isLowerBound := t.Of(state), t.AtLeast || t.Growing // a run may still be reading its inputs
 	if jobs.Waiting(state).IsValid() {
 		count, isLowerBound = l.Matched.Jobs, l.Matched.AtLeast
@@ -151,6 +160,7 @@ func printJobsByName(stdout io.Writer, list []jobs.View, details []string, wide 
 		if j.RunSeconds > 0 {
 			duration = display.Duration(display.Seconds(j.RunSeconds))
 		}
+
 		rows[i] = []any{formatCell(j.Name), kind, v.State(), formatCell(detail), duration}
 		if wide {
 			rows[i] = append(rows[i], formatCell(j.Run), j.ID, formatCell(j.Owner), formatCell(j.Worker))
@@ -161,6 +171,7 @@ func printJobsByName(stdout io.Writer, list []jobs.View, details []string, wide 
 			rows[i][0] = v.ID
 		}
 	}
+
 	if wide {
 		return term.PrintTable(stdout, append(head, "ID", "OWNER", "WORKER"), rows)
 	}
@@ -188,6 +199,7 @@ func dropEmptyColumns(stdout io.Writer, head []string, rows [][]any) []string {
 // printFitted prints a table, truncating the widest string columns until it fits the terminal.
 func printFitted(stdout io.Writer, head []string, rows [][]any) error {
 	head = dropEmptyColumns(stdout, head, rows)
+
 	widths, minWidths := make([]int, len(head)), make([]int, len(head))
 	excess := -2 - screen.Width(stdout)
 	for i := range head {
@@ -201,6 +213,7 @@ func printFitted(stdout io.Writer, head []string, rows [][]any) error {
 		}
 		excess += widths[i] + 2
 	}
+
 	for ; excess > 0; excess-- {
 		widest := -1
 		for i, w := range widths {
@@ -213,6 +226,7 @@ func printFitted(stdout io.Writer, head []string, rows [][]any) error {
 		}
 		widths[widest]--
 	}
+
 	for _, row := range rows {
 		for i := range row {
 			if s, isString := row[i].(string); isString {
@@ -220,6 +234,7 @@ func printFitted(stdout io.Writer, head []string, rows [][]any) error {
 			}
 		}
 	}
+
 	return term.PrintTable(stdout, head, rows)
 }
 

@@ -31,22 +31,26 @@ func listByError(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *cli
 	if s.State == string(jobs.StateFailed) {
 		s.State = ""
 	}
+
 	l, err := cl.Failures(c.Context, s.JobFilter, min(s.Limit, maxErrorGroups))
 	if err != nil {
 		return err
 	}
+
 	if f == term.FormatJSON {
 		return term.PrintJSON(ui.Stdout, f, l)
 	}
 	if err := printFailures(ui.Stdout, f, l.Failures); err != nil {
 		return err
 	}
+
 	if l.AtLeast {
 		ui.Say("only the first 10,000 jobs were counted; filter with --kind to see the rest")
 	}
 	if l.More {
 		ui.Say("more errors match; filter with --kind or --run, or raise --limit (at most %d)", maxErrorGroups)
 	}
+
 	if len(l.Failures) > 0 || l.AtLeast {
 		return nil
 	}
@@ -57,6 +61,7 @@ func listByError(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *cli
 		}
 		fmt.Fprintf(ui.Stderr, "No %s jobs.\n", cmp.Or(s.State, string(jobs.StateFailed)))
 	}
+
 	printPrivateHint(c, ui, private)
 	printClientTokenHint(c, ui, cl, "jobs")
 	return nil
@@ -72,6 +77,7 @@ func printFailures(stdout io.Writer, format string, failures []api.Failure) erro
 		}
 		return nil
 	}
+
 	const exampleColumn = 3
 	head := []string{"JOBS", "KIND", "ERROR", "EXAMPLE", "LAST", "FAILS ON"}
 	var rows [][]any
@@ -84,12 +90,14 @@ func printFailures(stdout io.Writer, format string, failures []api.Failure) erro
 			rows = append(rows, []any{k.Jobs, k.Kind, formatCell(failure.ErrorKey), formatCell(example), formatLocalTime(k.LastAt, "15:04"), formatCell(place)})
 		}
 	}
+
 	if !hasExamples {
 		head = slices.Delete(head, exampleColumn, exampleColumn+1)
 		for i, row := range rows {
 			rows[i] = slices.Delete(row, exampleColumn, exampleColumn+1)
 		}
 	}
+
 	if format == formatWide {
 		return term.PrintTable(stdout, head, rows)
 	}

@@ -69,6 +69,7 @@ func resolveJob(c *cli.Context, ui *term.Terminal, cl *client.Client, arg string
 		}
 		return id, nil
 	}
+
 	id, count, err := findJobByName(c, cl, arg)
 	short := shortIDPattern.FindStringSubmatch(arg)
 	switch {
@@ -90,6 +91,7 @@ func findJobByShortID(c *cli.Context, cl *client.Client, digits string, rule arg
 	if rule.isReadOnly {
 		find = cl.FindNewestByShortID
 	}
+
 	l, err := find(c.Context, digits)
 	timedOut := jobs.CodeOf(err) == jobs.CodeUnavailable
 	if timedOut && !rule.isReadOnly {
@@ -97,6 +99,7 @@ func findJobByShortID(c *cli.Context, cl *client.Client, digits string, rule arg
 			return jobs.ID{}, term.Usagef("cannot check in time that the short ID %s is unique, so no job was changed; give the whole ID of the newest match: %s", digits, newest.Jobs[0].ID)
 		}
 	}
+
 	switch {
 	case c.Context.Err() != nil:
 		return jobs.ID{}, c.Context.Err()
@@ -109,6 +112,7 @@ func findJobByShortID(c *cli.Context, cl *client.Client, digits string, rule arg
 	case len(l.Jobs) == 1:
 		return l.Jobs[0].ID, nil
 	}
+
 	var ids []string
 	for _, v := range l.Jobs {
 		ids = append(ids, v.ID.String())
@@ -134,6 +138,7 @@ func findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, int
 	case len(l.Jobs) == 0:
 		return jobs.ID{}, 0, term.Usagef("%q is not a job ID, and %w; 'workmanager job ls --search TEXT' searches by prefix%s", jobs.Clip(name), errUnknownName, reasonSuffix(l.Apart))
 	}
+
 	n := totals.Of("")
 	if exact := slices.DeleteFunc(slices.Clone(l.Jobs), func(v jobs.View) bool { return v.Task == nil || v.Task.Name != name }); len(exact) > 0 {
 		n, l.Jobs = n-int64(len(l.Jobs)-len(exact)), exact
@@ -155,6 +160,7 @@ func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client, rule argRule
 			ids = append(ids, id)
 			continue
 		}
+
 		if arg == "-" {
 			b, err := io.ReadAll(ui.Stdin)
 			if err != nil {
@@ -164,6 +170,7 @@ func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client, rule argRule
 		} else if strings.TrimSpace(arg) == "" {
 			return nil, term.Usagef("a job ID is empty")
 		}
+
 		for _, word := range term.SplitList(arg) {
 			id, err := jobs.ParseID(word)
 			if err != nil {
@@ -173,6 +180,7 @@ func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client, rule argRule
 			ids = append(ids, id)
 		}
 	}
+
 	switch {
 	case len(invalid) == 1:
 		return nil, term.Usagef("%w", invalid[0])

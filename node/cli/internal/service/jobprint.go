@@ -39,9 +39,11 @@ func printJobs(stdout io.Writer, format string, list jobs.List) error {
 		}
 		return w.Flush() // returns the first write error
 	}
+
 	if slices.ContainsFunc(list.Jobs, func(v jobs.View) bool { return v.Kind != "" }) {
 		return printProgramJobs(stdout, list.Jobs)
 	}
+
 	rows := make([][]any, len(list.Jobs))
 	for i, v := range list.Jobs {
 		rows[i] = []any{v.ID, v.State(), jobs.Commas(int64(v.Iterations)), formatPercent(v.Done, v.Iterations), v.Home, v.CreatedAt.Local().Format(time.DateTime), jobNote(v)}
@@ -61,6 +63,7 @@ func jobNote(v jobs.View) string {
 	case v.Leased && v.Rate > 0:
 		notes = append(notes, display.Number(v.Rate)+" it/s", "ETA "+display.Duration(v.ETA()))
 	}
+
 	if v.Worker != "" {
 		notes = append(notes, "on "+v.Worker)
 	}

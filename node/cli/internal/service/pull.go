@@ -48,8 +48,10 @@ func pull(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if key != "" && !c.Bool("consume") {
 		return term.Usagef("--key needs --consume")
 	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
+
 	out := pulledOutput{ui: ui, format: term.Format(c)}
 	if !c.Bool("consume") {
 		results, err := cl.Pull(c.Context, top)
@@ -61,6 +63,7 @@ func pull(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		}
 		return out.end()
 	}
+
 	if key == "" {
 		id, err := jobs.NewID(time.Now(), rand.Reader)
 		if err != nil {
@@ -68,11 +71,13 @@ func pull(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		}
 		key = id.String()
 	}
+
 	defer term.CatchSIGPIPE()()
 	got, err := consume(c.Context, cl, top, key, &out)
 	if err == nil {
 		err = out.end()
 	}
+
 	// An invalid request consumes nothing. Any other refusal may follow an attempt whose response was lost.
 	if err == nil || got == 0 && jobs.CodeOf(err) == jobs.CodeInvalid {
 		return err

@@ -59,9 +59,11 @@ func printQuarantines(c *cli.Context, ui *term.Terminal, l api.QuarantineList, a
 		}
 	}
 	l.Quarantines = shown
+
 	if !l.Replicated {
 		ui.Say("not yet replicated; the peer is updated when the nodes reconnect")
 	}
+
 	switch f := term.Format(c); {
 	case f == term.FormatID || f == term.FormatJSONL && c.Command.Name == "ls":
 		return term.PrintLines(ui.Stdout, f, shown, func(q api.Quarantine) string { return q.Worker })
@@ -72,6 +74,7 @@ func printQuarantines(c *cli.Context, ui *term.Terminal, l api.QuarantineList, a
 		_, err := fmt.Fprintln(ui.Stdout, "No worker is quarantined.")
 		return err
 	}
+
 	rows := make([][]any, len(shown))
 	for i, q := range shown {
 		name, by := q.Worker, "node "+q.Node
@@ -90,8 +93,10 @@ func quarantineAction(c *cli.Context, ui *term.Terminal, private PrivateNode, ac
 	if len(term.ListArgs(c)) == 0 {
 		return term.Usagef("%s needs worker names; 'workmanager status' lists them", action)
 	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
+
 	var workers []string
 	for _, arg := range c.Args().Slice() {
 		names := term.SplitList(arg)
@@ -100,6 +105,7 @@ func quarantineAction(c *cli.Context, ui *term.Terminal, private PrivateNode, ac
 		}
 		workers = append(workers, names...)
 	}
+
 	var l api.QuarantineList
 	for _, w := range workers {
 		var err error
@@ -107,6 +113,7 @@ func quarantineAction(c *cli.Context, ui *term.Terminal, private PrivateNode, ac
 			return term.WithNotFoundHint(err, "'workmanager quarantine ls' lists the quarantined workers")
 		}
 	}
+
 	if action == api.QuarantineAdd {
 		ui.Say("note: %s; the nodes log the discarded work", quarantineCost)
 	}

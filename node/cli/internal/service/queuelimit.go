@@ -48,8 +48,10 @@ func queueLimit(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if err := jobs.CheckKind("flag", kind); err != nil {
 		return term.Usagef("%w", err)
 	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
+
 	limit, err := applyLimitFlags(c, cl, kind)
 	if err != nil {
 		return err
@@ -57,9 +59,11 @@ func queueLimit(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if setsLimit(c) && term.IsPrivateNodeSelected(c) {
 		ui.Say("warning: the limit does not apply to local runs; use --jobs and --delay")
 	}
+
 	if term.Format(c) != term.FormatTable {
 		return term.PrintJSON(ui.Stdout, term.Format(c), limit)
 	}
+
 	concurrency := "unlimited"
 	if limit.Concurrency > 0 {
 		concurrency = fmt.Sprint(limit.Concurrency)
@@ -81,10 +85,12 @@ func applyLimitFlags(c *cli.Context, cl *client.Client, kind string) (api.KindLi
 	if c.Bool("clear") {
 		return cl.SetLimit(c.Context, kind, api.KindLimit{})
 	}
+
 	limit, err := cl.Limit(c.Context, kind)
 	if err != nil || !setsLimit(c) {
 		return limit, err
 	}
+
 	if c.IsSet("concurrency") {
 		limit.Concurrency = c.Int("concurrency")
 	}
@@ -97,5 +103,6 @@ func applyLimitFlags(c *cli.Context, cl *client.Client, kind string) (api.KindLi
 	if limit.Rate == "0" {
 		limit.Rate = ""
 	}
+
 	return cl.SetLimit(c.Context, kind, limit)
 }

@@ -69,11 +69,13 @@ func programAdd(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if c.NArg() < 2 {
 		return term.Usagef("add needs a name and a program: workmanager program add resize ./resize")
 	}
+
 	kind, in := c.Args().First(), api.Registration{Command: c.Args().Tail(), Expect: c.Duration("expect").Seconds()}
 	if _, _, err := jobs.SplitProgram("argument", kind); err != nil {
 		return term.Usagef("%v", err)
 	}
 	in.Needs = api.Needs{Cores: c.Int("cores"), Memory: c.Generic("memory").(*term.Size).Bytes, Timeout: c.Duration("job-timeout").Seconds()}
+
 	files, err := collectProgramFiles(c, ui, &in)
 	if err != nil {
 		return err
@@ -81,14 +83,17 @@ func programAdd(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if err := setHandlers(c, &in); err != nil {
 		return err
 	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
+
 	var wait *rollout
 	if c.Bool("wait") {
 		if wait, err = prepareRollout(c.Context, ui, cl); err != nil {
 			return err
 		}
 	}
+
 	var uploaded []string // local paths
 	for _, f := range files {
 		blob, err := cl.Upload(c.Context, client.File(f.name))
@@ -98,6 +103,7 @@ func programAdd(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		uploaded = append(uploaded, f.name)
 		in.Files = append(in.Files, api.JobFile{Path: f.Path, SHA512: blob.Sum.String(), Executable: f.Executable})
 	}
+
 	added, err := cl.AddProgram(c.Context, kind, in)
 	if err != nil {
 		return err
@@ -105,6 +111,7 @@ func programAdd(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	for _, warning := range exec.ImageWarnings(c.Args().Get(1), uploaded) {
 		ui.Say("warning: %s", warning)
 	}
+
 	if wait != nil {
 		if err := wait.run(c.Context, added, c.Duration("timeout")); err != nil {
 			return err
@@ -132,12 +139,14 @@ func collectProgramFiles(c *cli.Context, ui *term.Terminal, in *api.Registration
 	} else {
 		ui.Say("%s is not a local file, so workers must have it on their PATH", name)
 	}
+
 	argFiles := slices.DeleteFunc(slices.Clone(in.Command[1:]), func(word string) bool { return statRegular(word) == nil || !filepath.IsLocal(word) })
 	for _, name := range append(argFiles, c.Generic("with").(*term.FileNames).List...) {
 		if err := files.addTree(name); err != nil {
 			return nil, err
 		}
 	}
+
 	if names := files.likelySecrets(); len(names) > 0 {
 		ui.Say("warning: these files may hold secrets, and every worker, node and backup gets a copy: %s", strings.Join(names, ", "))
 	}
@@ -150,6 +159,7 @@ func setHandlers(c *cli.Context, in *api.Registration) error {
 	if err != nil {
 		return err
 	}
+
 	if c.IsSet("timeout") && !c.Bool("wait") {
 		return term.Usagef("--timeout needs --wait; --job-timeout limits a job")
 	}
@@ -161,6 +171,7 @@ func setHandlers(c *cli.Context, in *api.Registration) error {
 		}
 		return nil
 	}
+
 	if c.String("as") == "" {
 		return term.Usagef("--serves needs --as NAME, the client whose jobs the handlers get; 'workmanager token ls' lists the names")
 	}
@@ -170,6 +181,7 @@ func setHandlers(c *cli.Context, in *api.Registration) error {
 	if err := term.CheckHandlerLimits(c, "slots"); err != nil {
 		return err
 	}
+
 	in.Cores, in.Arch = 0, ""
 	in.Handlers = api.Handlers{
 		Serves: kinds, As: c.String("as"), Slots: c.Int("slots"), PerProcess: c.Int("per-process"), MaxRSS: c.Generic("max-rss").(*term.Size).Bytes,
@@ -239,11 +251,13 @@ func printPrograms(c *cli.Context, stdout io.Writer, l api.ProgramList) error {
 		_, err := fmt.Fprintln(stdout, "No program is registered.")
 		return err
 	}
+
 	header := []string{"PROGRAM", "DEFAULT", "NEEDS", "ARCH", "SIZE", "ADDED", "BY"}
 	hasHandlers := slices.ContainsFunc(l.Programs, func(v api.Program) bool { return len(v.Serves) > 0 })
 	if hasHandlers {
 		header = append(header, "AS", "SERVES")
 	}
+
 	var rows [][]any
 	for _, v := range l.Programs {
 		needs, newest := jobs.Plural(v.Cores, "core"), ""
@@ -256,12 +270,14 @@ func printPrograms(c *cli.Context, stdout io.Writer, l api.ProgramList) error {
 		if v.Default {
 			newest = "yes"
 		}
+
 		row := []any{v.Kind, newest, needs, cmp.Or(v.Arch, "any"), humanize.IBytes(uint64(v.Bytes)), v.AddedAt.Local().Format(time.DateTime), cmp.Or(v.AddedBy, "-")}
 		if hasHandlers {
 			row = append(row, cmp.Or(v.As, "-"), cmp.Or(strings.Join(v.Serves, ","), "-"))
 		}
 		rows = append(rows, row)
 	}
+
 	return term.PrintTable(stdout, header, rows)
 }
 

@@ -62,15 +62,18 @@ func listResults(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	case follow && f == term.FormatJSON:
 		return term.Usagef("-o json cannot be used with --follow; use -o jsonl")
 	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	if follow && !term.IsPrivateNodeSelected(c) && c.Bool("ended") {
 		defer cl.FindPeer(c.Context)()
 	}
+
 	var source feed = &resultFeed{ui: ui, client: cl, format: f}
 	if c.Bool("ended") {
 		source = &endedFeed{ui: ui, client: cl, format: f}
 	}
+
 	q := jobs.ResultsQuery{After: c.String("after"), Kind: filter.Kind}
 	var page pageInfo
 	var isRetrying, hasRestarted bool
@@ -82,6 +85,7 @@ func listResults(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		if bounded {
 			q.Limit = min(left, resultsPage)
 		}
+
 		if page, err = fetchPage(c.Context, ui, source, q, follow && hasResponded, &isRetrying); err != nil {
 			return err
 		}
@@ -92,6 +96,7 @@ func listResults(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		if err := source.printPage(); err != nil {
 			return err
 		}
+
 		q.After = page.cursor
 		left -= page.items
 		isAtLimit := bounded && left <= 0
@@ -100,6 +105,7 @@ func listResults(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 			break
 		}
 	}
+
 	if f == term.FormatJSON {
 		page.restarted = hasRestarted
 		return term.PrintJSON(ui.Stdout, f, source.document(page))
@@ -185,6 +191,7 @@ func printResults(stdout io.Writer, f string, page jobs.Results, hasHeader *bool
 		}
 		return w.Flush() // returns the first write error
 	}
+
 	lines := make([]resultLine, len(page.Results))
 	for i, r := range page.Results {
 		if lines[i].Result = resultJSON(r); i == len(lines)-1 {

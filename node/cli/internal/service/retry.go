@@ -159,12 +159,14 @@ func (r *retrier) print(f string) error {
 	if r.skipped > maxSkipMessages {
 		r.ui.Say("skipped: %s more", jobs.Plural(r.skipped-maxSkipMessages, "job"))
 	}
+
 	list := jobs.List{}
 	for i := 0; len(list.Jobs) < len(r.views); i++ {
 		if v, ok := r.views[i]; ok {
 			list.Jobs = append(list.Jobs, v)
 		}
 	}
+
 	switch {
 	case len(list.Jobs) == 1 && f == term.FormatTable:
 		return printJob(r.ui.Stdout, list.Jobs[0], api.JobDetails{}, "")
@@ -174,6 +176,7 @@ func (r *retrier) print(f string) error {
 	if err := printJobs(r.ui.Stdout, f, list); err != nil {
 		return err
 	}
+
 	ended := int64(0)
 	for i := range list.Jobs {
 		if list.Jobs[i].Ended() {

@@ -96,6 +96,7 @@ func verify(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if err != nil {
 		return err
 	}
+
 	out := verifyOutput{ID: cl.id, File: cl.file, Iterations: cl.end().Done, Value: cl.end().Value.String()}
 	if cl.receipt != nil {
 		if out.Receipt, err = checkReceipt(c.String("key"), cl.receipt); err != nil {
@@ -106,11 +107,13 @@ func verify(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		out.OK = true
 		return printVerified(c, ui.Stdout, out, 0)
 	}
+
 	in, cleanup, err := openInputs(ui, []string{cl.file})
 	if err != nil {
 		return err
 	}
 	defer cleanup()
+
 	first, err := chainOf(in[0].data, 1)
 	if err != nil {
 		return err
@@ -121,6 +124,7 @@ func verify(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 			Err:  fmt.Errorf("%s is not the job's data: its SHA-512 is %s, want %s", cl.file, v1, cl.checkpoints[0].Value),
 			Hint: "check that this is the submitted file"}
 	}
+
 	cl.checkpoints[0].Value = v1
 	return recompute(c, ui, cl, out)
 }
@@ -206,11 +210,13 @@ func isID(s string) bool {
 func fetchClaim(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *claim) error {
 	node := term.SelectedClient(c, private)
 	defer node.Close()
+
 	id, err := resolveJob(c, ui, node, cl.id, readByID)
 	if err != nil {
 		return err
 	}
 	cl.id = id.String()
+
 	v, err := node.Job(c.Context, id, 0)
 	if err != nil {
 		return err
@@ -218,6 +224,7 @@ func fetchClaim(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *clai
 	if v.Rank != jobs.Completed || v.Purged {
 		return noValueError(v)
 	}
+
 	checkpoints, err := node.Checkpoints(c.Context, id)
 	if jobs.CodeOf(err) == jobs.CodeNoRoute && cl.receipt == nil { // a node of an older release
 		cl.checkpoints = []jobs.Progress{{Done: 1}, {Done: v.Iterations, Value: v.Result}}
@@ -229,12 +236,14 @@ func fetchClaim(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *clai
 	if v.Iterations == 1 {
 		checkpoints = append(checkpoints, checkpoints...) // the first checkpoint is also the final value
 	}
+
 	jobMismatch := func(format string, args ...any) error {
 		return &term.Failure{Exit: term.ExitMismatch, Code: "mismatch", Err: fmt.Errorf("job %s: "+format, append([]any{id}, args...)...)}
 	}
 	if n := len(checkpoints); n < 2 || checkpoints[0].Done != 1 || checkpoints[n-1] != (jobs.Progress{Done: v.Iterations, Value: v.Result}) {
 		return jobMismatch("the node's checkpoints do not lead from its data to its value")
 	}
+
 	if r := cl.receipt; r != nil {
 		switch kept := checkpoints[1 : len(checkpoints)-1]; {
 		case r.Job != id:
@@ -245,6 +254,7 @@ func fetchClaim(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *clai
 			return jobMismatch("the node's checkpoints do not match the receipt")
 		}
 	}
+
 	cl.checkpoints, cl.v1Known = checkpoints, true
 	return nil
 }
@@ -294,13 +304,16 @@ func recompute(c *cli.Context, ui *term.Terminal, cl *claim, out verifyOutput) e
 		chains[k] = hashchain.Chain[int]{Done: from.Done, Iterations: to.Done, Value: from.Value}
 		total += to.Done - from.Done
 	}
+
 	parts := len(cl.checkpoints) - 1
 	serial := 0.0
 	if len(chains) > 1 {
 		serial = hashchain.SerialRate(c.Context)
 	}
+
 	m, stopMeter := ui.StartMeter(c, "values", 1)
 	t := m.Add("verify "+cl.file, total)
+
 	var mu sync.Mutex // guards done and sum
 	done, sum := make([]uint64, len(chains)), uint64(0)
 	began := time.Now()
@@ -316,6 +329,7 @@ func recompute(c *cli.Context, ui *term.Terminal, cl *claim, out verifyOutput) e
 	if err != nil {
 		return err
 	}
+
 	took := time.Since(began)
 	out.OK, out.Seconds = true, took.Seconds()
 	out.Rate = float64(total) / max(out.Seconds, 1e-9)
@@ -328,11 +342,13 @@ func recompute(c *cli.Context, ui *term.Terminal, cl *claim, out verifyOutput) e
 	if serial > 0 {
 		out.Speedup = out.Rate / max(serial, hashchain.SerialRate(c.Context))
 	}
+
 	for k, i := range cl.segments {
 		to := cl.checkpoints[i+1]
 		if values[k] == to.Value {
 			continue
 		}
+
 		out.OK, out.Computed = false, jobs.Value(values[k]).String()
 		if err := printVerified(c, ui.Stdout, out, took); err != nil {
 			return err
@@ -343,6 +359,7 @@ func recompute(c *cli.Context, ui *term.Terminal, cl *claim, out verifyOutput) e
 		}
 		return mismatchError(what, values[k], to.Value)
 	}
+
 	if len(chains) == parts {
 		out.Computed = out.Value
 	}
@@ -356,6 +373,7 @@ func printVerified(c *cli.Context, stdout io.Writer, out verifyOutput, took time
 	if !out.OK {
 		return nil // the caller returns a mismatch error
 	}
+
 	if r := out.Receipt; r != nil {
 		trusted := "the key given with --key"
 		if r.Trusted == "embedded" {
@@ -365,10 +383,12 @@ func printVerified(c *cli.Context, stdout io.Writer, out verifyOutput, took time
 			return err
 		}
 	}
+
 	if out.File == "" {
 		_, err := fmt.Fprintf(stdout, "not recomputed: pass the data FILE to verify the %s iterations too\n", jobs.Commas(int64(out.Iterations)))
 		return err
 	}
+
 	what, how := "the value is correct", ""
 	if out.Checked < out.Segments {
 		what = fmt.Sprintf("%d of %d segments are correct; the others were not checked", out.Checked, out.Segments)
@@ -379,6 +399,7 @@ func printVerified(c *cli.Context, stdout io.Writer, out verifyOutput, took time
 	if out.Speedup > 0 {
 		speed = fmt.Sprintf(", %.1f times the serial rate", out.Speedup)
 	}
+
 	_, err := fmt.Fprintf(stdout, "ok: %s (%s iterations%s in %s, %s it/s%s)\n", what, jobs.Commas(int64(out.work)), how, display.Duration(took), display.Number(out.Rate), speed)
 	return err
 }
@@ -426,6 +447,7 @@ func parsePublicKey(given string) (key [ed25519.PublicKeySize]byte, err error) {
 		}
 		text = strings.TrimSpace(string(jobs.Text(b)))
 	}
+
 	if block, _ := pem.Decode([]byte(text)); block != nil {
 		k, err := x509.ParsePKIXPublicKey(block.Bytes)
 		if public, ok := k.(ed25519.PublicKey); ok {
@@ -433,6 +455,7 @@ func parsePublicKey(given string) (key [ed25519.PublicKeySize]byte, err error) {
 		}
 		return key, term.Usagef("--key: %s contains a %s, not an Ed25519 public key: %v", given, block.Type, err)
 	}
+
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != len(key) {
 		return key, term.Usagef("--key: want %d hexadecimal digits", 2*len(key))

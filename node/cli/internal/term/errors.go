@@ -64,6 +64,7 @@ func classifyByType(ctx context.Context, err error) *Failure {
 	if f, ok := errors.AsType[*Failure](err); ok {
 		return &Failure{Exit: f.Exit, Code: f.Code, Err: err, Hint: f.Hint, IsPrinted: f.IsPrinted}
 	}
+
 	f := &Failure{Exit: ExitFailed, Code: "failed", Err: err}
 	switch {
 	case errors.Is(err, client.ErrUnreachable):
@@ -76,10 +77,12 @@ func classifyByType(ctx context.Context, err error) *Failure {
 	if e, ok := errors.AsType[cli.ExitCoder](err); ok { // from urfave/cli: unknown help topic
 		return &Failure{Exit: ExitUsage, Code: "usage", Err: e, Hint: "workmanager --help"}
 	}
+
 	e, ok := errors.AsType[*jobs.Error](err)
 	if !ok {
 		return f
 	}
+
 	f.Code = string(e.Code)
 	switch e.Code {
 	case jobs.CodeInvalid:
@@ -182,6 +185,7 @@ func RawFlag(args []string, names ...string) string {
 		if !strings.HasPrefix(arg, "-") || !slices.Contains(names, name) {
 			continue
 		}
+
 		switch {
 		case hasValue:
 			result = value
@@ -189,6 +193,7 @@ func RawFlag(args []string, names ...string) string {
 			result = args[i+1]
 		}
 	}
+
 	return strings.ToLower(strings.TrimSpace(result))
 }
 

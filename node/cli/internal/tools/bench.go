@@ -53,6 +53,7 @@ func benchHash(c *cli.Context, ui *term.Terminal) error {
 	if c.Int("repetitions") == 0 {
 		return term.Usagef("--repetitions must be at least 1: 0 given")
 	}
+
 	if screen.IsTerminal(ui.Stderr) {
 		ui.Say("measuring; keep the machine idle")
 	}
@@ -62,14 +63,17 @@ func benchHash(c *cli.Context, ui *term.Terminal) error {
 			return term.Usagef("--kernels: this machine cannot run %q", name)
 		}
 	}
+
 	results, err := bench.Hash(c.Context, c.Int("repetitions"), only...)
 	if err != nil {
 		return err
 	}
+
 	mc := bench.ThisMachine()
 	if f := term.Format(c); f != term.FormatTable {
 		return term.PrintJSON(ui.Stdout, f, map[string]any{"machine": mc, "results": results})
 	}
+
 	rows := make([][]any, len(results))
 	for i, m := range results {
 		comparison, iterations := "", ""
@@ -85,6 +89,7 @@ func benchHash(c *cli.Context, ui *term.Terminal) error {
 		rows[i] = []any{m.Name, m.Kernel, m.Chains, iterations, fmt.Sprintf("%.0f", m.Step), fmt.Sprintf("%.1f", m.Nanoseconds),
 			fmt.Sprintf("%.1f", m.Least), fmt.Sprintf("%.1f-%.1f", m.P10, m.P90), fmt.Sprintf("%.0f", m.Cycles), display.Number(m.Rate), fmt.Sprintf("%.2fx", m.Ratio), comparison}
 	}
+
 	fmt.Fprintf(ui.Stdout, "%s/%s, %d CPUs, %s; workmanager bench hash --repetitions %d\n", mc.OS, mc.Arch, mc.CPUs, mc.Go, results[0].Repetitions)
 	fmt.Fprintf(ui.Stdout, "GOAMD64=%s, built from %s\n", cmp.Or(mc.GOAMD64, "none"), cmp.Or(mc.Revision, "an unknown commit"))
 	fmt.Fprintf(ui.Stdout, "%s; features: %s\n", cmp.Or(mc.CPU, "CPU unknown"), cmp.Or(strings.Join(mc.Features, " "), "none used by a kernel"))
@@ -93,6 +98,7 @@ func benchHash(c *cli.Context, ui *term.Terminal) error {
 			fmt.Fprintf(ui.Stdout, "not measured: %s, %d lanes: not supported by this CPU\n", k.Name, k.Lanes)
 		}
 	}
+
 	return term.PrintTable(ui.Stdout, []string{"NAME", "KERNEL", "CHAINS", "ITERATIONS", "NS/STEP", "NS/HASH", "MIN", "P10-P90", "CYCLES", "HASH/S", "RATIO", ""}, rows)
 }
 
@@ -164,6 +170,7 @@ func benchPartsCommand(ui *term.Terminal, name, usage, description string, parts
 	for _, part := range parts {
 		description += fmt.Sprintf("\n  %-*s %s", width, part.Name, part.Summary)
 	}
+
 	return &cli.Command{
 		Name:        name,
 		Usage:       usage,
@@ -183,6 +190,7 @@ func benchParts(c *cli.Context, ui *term.Terminal, parts []bench.Part) error {
 	if scale := c.Float64("scale"); scale <= 0 || scale > bench.MaxScale {
 		return term.Usagef("--scale must be above 0 and at most %d: %g given", bench.MaxScale, scale)
 	}
+
 	var names []string
 	for _, part := range parts {
 		names = append(names, part.Name)
@@ -192,6 +200,7 @@ func benchParts(c *cli.Context, ui *term.Terminal, parts []bench.Part) error {
 			return term.Usagef("--only: unknown part %q; choose from %s", name, strings.Join(names, ", "))
 		}
 	}
+
 	figures, err := bench.Measure(c.Context, parts, bench.ProgramsConfig{
 		Dir: c.String("dir"), Binary: c.String("binary"), Scale: c.Float64("scale"), Only: c.StringSlice("only"), OnPart: func(name string) { printPartName(ui, name) },
 	})
@@ -215,8 +224,10 @@ func printFigures(c *cli.Context, stdout io.Writer, figures []bench.Figure) erro
 	if f := term.Format(c); f != term.FormatTable {
 		return term.PrintJSON(stdout, f, out)
 	}
+
 	m := out.Machine
 	fmt.Fprintf(stdout, "%s/%s, %d CPUs, %s; node and load on the same cores, synchronous=FULL\n", m.OS, m.Arch, m.CPUs, m.Go)
+
 	rows := make([][]any, len(figures))
 	for i, f := range figures {
 		ratio := ""
@@ -231,5 +242,6 @@ func printFigures(c *cli.Context, stdout io.Writer, figures []bench.Figure) erro
 			rows[i][1], rows[i][2] = "not measured", ""
 		}
 	}
+
 	return term.PrintTable(stdout, []string{"NAME", "VALUE", "UNIT", "METHOD", "RATIO"}, rows)
 }

@@ -61,6 +61,7 @@ func runDoctor(c *cli.Context, ui *term.Terminal, deps DoctorDeps) error {
 	if n := c.Int("max-workers"); n < 0 {
 		return term.Usagef("--max-workers must not be negative: %d given", n)
 	}
+
 	cfg := doctor.Config{
 		Timeout: c.Duration("timeout"), Cluster: c.String("cluster"), Keys: c.String("keys"), CA: c.String("ca"), CACopy: term.CACopy(c),
 		DataDir: c.String("data-dir"), IsDataDirSet: c.IsSet("data-dir"), BackupDir: c.String("backup-dir"), IsBackupDirSet: c.IsSet("backup-dir"),
@@ -71,6 +72,7 @@ func runDoctor(c *cli.Context, ui *term.Terminal, deps DoctorDeps) error {
 			Profile: c.String("worker-profile"), PublicIP: c.Bool("worker-public-ip"),
 		},
 	}
+
 	if !c.IsSet("node") {
 		useLocalNode(&cfg)
 	}
@@ -79,6 +81,7 @@ func runDoctor(c *cli.Context, ui *term.Terminal, deps DoctorDeps) error {
 		cfg.Private = deps.PrivateClient(c)
 		defer cfg.Private.Close()
 	}
+
 	findings := doctor.Run(c.Context, cfg)
 	if err := c.Context.Err(); err != nil {
 		return err
@@ -126,6 +129,7 @@ func printDiagnosis(stdout io.Writer, f string, findings []doctor.Finding) error
 			failed++
 		}
 	}
+
 	switch f {
 	case term.FormatJSON:
 		if err := term.PrintJSON(stdout, f, out); err != nil {
@@ -147,6 +151,7 @@ func printDiagnosis(stdout io.Writer, f string, findings []doctor.Finding) error
 			}
 		}
 	}
+
 	if failed > 0 {
 		return &term.Failure{Exit: term.ExitFailed, Code: "doctor", Err: fmt.Errorf("%s failed", jobs.Plural(failed, "check"))}
 	}

@@ -46,15 +46,18 @@ func simulateFleet(c *cli.Context, ui *term.Terminal) error {
 	if drain < time.Second {
 		return term.Usagef("--drain-time must be at least 1s: %s given", drain)
 	}
+
 	rules := []ec2sim.Rule{ec2sim.Recommended(drain)}
 	if c.Bool("others") {
 		rules = append(rules, ec2sim.OldRule(2, 10_000), ec2sim.OldRule(1, 10_000), ec2sim.OldRule(2, 160),
 			ec2sim.QueueLength(16), ec2sim.QueueLength(160), ec2sim.QueueLength(1600))
 	}
+
 	loads := ec2sim.Workloads()
 	rows := ec2sim.Table(loads, rules, worker.CPUs())
 	runs := ec2sim.ProgramWorkloads(ec2sim.Cores)
 	programRows := ec2sim.Table(runs, []ec2sim.Rule{ec2sim.Programs(drain)}, worker.CPUs())
+
 	if f := term.Format(c); f != term.FormatTable {
 		type workload struct {
 			Name  string        `json:"name"`
@@ -68,6 +71,7 @@ func simulateFleet(c *cli.Context, ui *term.Terminal) error {
 		}
 		return term.PrintJSON(ui.Stdout, f, map[string]any{"workloads": list, "rules": rows, "programs": programRows[0]})
 	}
+
 	ec2sim.Print(ui.Stdout, loads, rows)
 	fmt.Fprintln(ui.Stdout)
 	ec2sim.Print(ui.Stdout, runs, programRows)
@@ -107,6 +111,7 @@ func simulate(c *cli.Context, ui *term.Terminal) error {
 	case c.Int("steps") < 1:
 		return term.Usagef("--steps must be at least 1: %d given", c.Int("steps"))
 	}
+
 	config := simConfig(c)
 	failedRuns, violations, began := 0, []string{}, time.Now()
 	total, err := sim.RunSeeds(c.Context, config, runs, func(cfg sim.Config, violation error) {
@@ -121,6 +126,7 @@ func simulate(c *cli.Context, ui *term.Terminal) error {
 	if err != nil {
 		return err
 	}
+
 	took := time.Since(began)
 	if f := term.Format(c); f != term.FormatTable {
 		out := simulationReport{Stats: total, Seconds: took.Seconds(), Faults: map[string]int{}, Violations: violations}
@@ -133,6 +139,7 @@ func simulate(c *cli.Context, ui *term.Terminal) error {
 		}
 		return errors.Join(err, c.Context.Err())
 	}
+
 	fmt.Fprintf(ui.Stdout, "%d simulations of %d steps in %s, %.0f per second\n", total.Runs, config.Steps, took.Round(100*time.Millisecond), float64(total.Runs)/took.Seconds())
 	fmt.Fprintf(ui.Stdout, "%d jobs enqueued, %d acknowledged as both, %d as local; %d finished, %d dropped by retention, %d re-stamped\n",
 		total.Enqueued, total.Both, total.Local, total.Ended, total.Dropped, total.Restamped)
@@ -141,6 +148,7 @@ func simulate(c *cli.Context, ui *term.Terminal) error {
 	for i, n := range total.Faults {
 		fmt.Fprintf(ui.Stdout, "%8d x %s\n", n, sim.FaultNames[i])
 	}
+
 	if failedRuns > 0 {
 		return fmt.Errorf("%d of %d simulations violated an invariant", failedRuns, total.Runs)
 	}

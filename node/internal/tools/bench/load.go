@@ -57,10 +57,12 @@ func putWrk(ctx context.Context, url string, body []byte, connections int, durat
 	if err := errors.Join(err, script.Close()); err != nil {
 		return load{}, fmt.Errorf("write the wrk script: %w", err)
 	}
+
 	out, err := exec.CommandContext(ctx, "wrk", "-t1", fmt.Sprint("-c", connections), fmt.Sprintf("-d%ds", max(int(duration.Seconds()), 1)), "--latency", "-s", script.Name(), url).CombinedOutput()
 	if err != nil {
 		return load{}, fmt.Errorf("wrk: %w: %s", err, out)
 	}
+
 	l := load{Generator: "wrk"}
 	if m := wrkRate.FindSubmatch(out); m != nil {
 		l.Rate, _ = strconv.ParseFloat(string(m[1]), 64) // the pattern is a number
@@ -78,6 +80,7 @@ func putWrk(ctx context.Context, url string, body []byte, connections int, durat
 	if m := wrkErrors.FindSubmatch(out); m != nil {
 		l.Errors, _ = strconv.Atoi(string(m[1])) // the pattern is a number
 	}
+
 	return l, nil
 }
 
@@ -92,6 +95,7 @@ func putGo(ctx context.Context, url string, body []byte, connections int, durati
 	if err := req.Write(&raw); err != nil {
 		return load{}, err
 	}
+
 	end := time.Now().Add(duration)
 	var mu sync.Mutex // guards all, failed and first
 	var all []time.Duration
@@ -111,9 +115,11 @@ func putGo(ctx context.Context, url string, body []byte, connections int, durati
 		})
 	}
 	wg.Wait()
+
 	if first != nil || len(all) == 0 {
 		return load{}, fmt.Errorf("load %s: %w", url, first)
 	}
+
 	slices.Sort(all)
 	return load{Generator: "go", Rate: float64(len(all)) / time.Since(begin).Seconds(), P50: all[len(all)/2], P99: all[len(all)*99/100], Errors: failed}, nil
 }
@@ -126,12 +132,14 @@ func putLoop(ctx context.Context, host string, raw []byte, end time.Time) (took 
 		return nil, 0, err
 	}
 	defer conn.Close()
+
 	r := bufio.NewReader(conn)
 	for ctx.Err() == nil {
 		sent := time.Now()
 		if sent.After(end) {
 			break
 		}
+
 		if _, err := conn.Write(raw); err != nil {
 			return took, failed, err
 		}
@@ -142,6 +150,7 @@ func putLoop(ctx context.Context, host string, raw []byte, end time.Time) (took 
 		if _, err := io.Copy(io.Discard, res.Body); err != nil {
 			return took, failed, err
 		}
+
 		if res.StatusCode/100 != 2 {
 			failed++
 		}

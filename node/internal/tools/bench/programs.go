@@ -80,10 +80,12 @@ func Measure(ctx context.Context, parts []Part, cfg ProgramsConfig) (figures []F
 	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return nil, err
 	}
+
 	for _, part := range parts {
 		if len(cfg.Only) > 0 && !slices.Contains(cfg.Only, part.Name) {
 			continue
 		}
+
 		cfg.OnPart(part.Name)
 		b := &programBench{ProgramsConfig: cfg, cores: strconv.Itoa(worker.CPUs())}
 		if err := b.runPart(ctx, part); ctx.Err() != nil {
@@ -91,6 +93,7 @@ func Measure(ctx context.Context, parts []Part, cfg ProgramsConfig) (figures []F
 		} else if err != nil {
 			return nil, fmt.Errorf("measure %s: %w", part.Name, err)
 		}
+
 		for _, f := range b.figures {
 			f.Name = part.Name + ": " + f.Name
 			if f.IsMissing = math.IsNaN(f.Value); f.IsMissing {
@@ -102,6 +105,7 @@ func Measure(ctx context.Context, parts []Part, cfg ProgramsConfig) (figures []F
 			figures = append(figures, f)
 		}
 	}
+
 	return figures, nil
 }
 

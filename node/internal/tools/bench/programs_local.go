@@ -23,9 +23,11 @@ func (b *programBench) measureTinyJobs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	xargs := b.addCPU("xargs", base, n, 0, "")
 	b.addCPU("run", got, n, xargs, "")
 	b.addMemory(got, n)
+
 	if b.hasGNUParallel(ctx) {
 		n = min(n, 500) // enough for the cost per job
 		got, err = measure(b.command(ctx, seq(n), "parallel", "--plain", "-j", b.cores, "true"))
@@ -56,6 +58,7 @@ func (b *programBench) measureFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	// Like run, the other tools must leave durable outputs. A sync without arguments would leave the
 	// work to kernel threads, whose CPU time is not counted.
 	withSync := func(script string) (usage, error) {
@@ -63,6 +66,7 @@ func (b *programBench) measureFiles(ctx context.Context) error {
 			return b.command(ctx, strings.Join(names, "\n")+"\n", "sh", "-c", fmt.Sprintf(script+" && echo *%[2]s | xargs sync", b.cores, suffix))
 		})
 	}
+
 	base, err := withSync(`xargs -P %s -n 1 sh -c 'exec cat <$0 >$0%s'`)
 	if err != nil {
 		return err
@@ -73,9 +77,11 @@ func (b *programBench) measureFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	xargs := b.addCPU("xargs and sync", base, n, 0, "")
 	b.addCPU("run", got, n, xargs, "")
 	b.add(Figure{Name: "written by run", Value: got.written / float64(n) / size, Unit: "bytes/byte", Note: "per byte of output", Baseline: "xargs", Ratio: got.written / base.written})
+
 	if b.hasGNUParallel(ctx) {
 		got, err = withSync(`parallel --plain -j %s 'cat <{} >{}%s'`)
 		b.addCPU("GNU parallel and sync", got, n, xargs, "")
@@ -96,6 +102,7 @@ func (b *programBench) bestOfThree(names []string, command func(suffix string) *
 		if i == 0 || u.cpu < best.cpu {
 			best = u
 		}
+
 		for _, name := range names {
 			if err := os.Remove(filepath.Join(b.Dir, name+suffix)); err != nil {
 				return u, err
@@ -112,6 +119,7 @@ func (b *programBench) measureResume(ctx context.Context) error {
 	n := b.scaled(50_000)
 	lines := seq(n + 1)
 	script := fmt.Sprintf(`test $0 -le %d && echo $0 || { echo >started; false; }`, n)
+
 	var startups []time.Duration
 	var first, last usage
 	for i := range 4 {
@@ -125,20 +133,24 @@ func (b *programBench) measureResume(ctx context.Context) error {
 		if got := printed.Load(); got < int64(n) {
 			return fmt.Errorf("run printed %d of %d outputs", got, n)
 		}
+
 		if last = u; i == 0 {
 			first = u
 		} else {
 			startups = append(startups, startup)
 		}
 	}
+
 	slices.Sort(startups)
 	b.add(Figure{Name: "run", Value: startups[1].Seconds(), Unit: "s",
 		Note: fmt.Sprintf("until a program starts, %d jobs done; all printed in %.2f s, %.2f s CPU", n, last.wall.Seconds(), last.cpu.Seconds())})
 	b.addMemory(last, n)
 	b.add(Figure{Name: "peak memory, first run", Value: first.memory / 1e6, Unit: "MB", Note: fmt.Sprintf("%d jobs in %.2f s", n, first.wall.Seconds())})
+
 	if !b.hasGNUParallel(ctx) {
 		return nil
 	}
+
 	// GNU parallel's only state is the job log, whose format is documented.
 	log := []byte("Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n")
 	for i := range n {
@@ -147,6 +159,7 @@ func (b *programBench) measureResume(ctx context.Context) error {
 	if err := os.WriteFile(filepath.Join(b.Dir, "joblog"), log, 0o600); err != nil {
 		return err
 	}
+
 	startup, _, err := b.timeUntilLastJob(b.command(ctx, lines, "parallel", "--plain", "--resume", "--joblog", "joblog", "-q", "sh", "-c", script), 1)
 	b.add(Figure{Name: "GNU parallel", Value: startup.Seconds(), Unit: "s", Note: "the same, with --resume and a generated job log"})
 	return err

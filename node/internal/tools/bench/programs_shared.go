@@ -39,10 +39,12 @@ func (b *programBench) measureStartLatency(ctx context.Context, dir string, slot
 	if !hasEnoughFiles(slots) {
 		return f, nil
 	}
+
 	node, _, err := b.startNode(ctx, "a", dir)
 	if err != nil {
 		return f, err
 	}
+
 	var mu sync.Mutex // guards delays
 	var delays []time.Duration
 	s := &simulation{slots: slots, onStart: func(input []byte) {
@@ -55,6 +57,7 @@ func (b *programBench) measureStartLatency(ctx context.Context, dir string, slot
 	if err := b.simulate(ctx, s, node); err != nil {
 		return f, err
 	}
+
 	n := min(b.scaled(100), 100)
 	var submits sync.WaitGroup
 	for i := 0; i < n && ctxtime.Sleep(ctx, time.Second/perSecond) == nil; i++ {
@@ -69,6 +72,7 @@ func (b *programBench) measureStartLatency(ctx context.Context, dir string, slot
 		return f, err
 	}
 	s.stop()
+
 	mu.Lock()
 	defer mu.Unlock()
 	slices.Sort(delays)
@@ -83,14 +87,17 @@ func (b *programBench) measureBacklog(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	// The node is restarted, so that submission and leases are timed separately.
 	if err := errors.Join(b.submitBatch(ctx, node, n), node.stop()); err != nil {
 		return err
 	}
 	b.addCPU("node, batch submit", node.usage, n, 0, "")
+
 	if node, _, err = b.startNode(ctx, "a", "data"); err != nil {
 		return err
 	}
+
 	s := &simulation{slots: min(n, 50)}
 	if err := b.simulate(ctx, s, node); err != nil {
 		return err
@@ -98,6 +105,7 @@ func (b *programBench) measureBacklog(ctx context.Context) error {
 	if err := waitUntil(ctx, "jobs", n, s.completed.Load); err != nil {
 		return err
 	}
+
 	s.stop()
 	err = node.stop()
 	b.addCPU("node, lease to result", node.usage, n, 0, fmt.Sprintf(", %d simulated slots, 3 requests a job", s.slots))
@@ -118,6 +126,7 @@ func (b *programBench) measureRunThroughput(ctx context.Context, dir string, slo
 		b.add(f)
 		return nil
 	}
+
 	node, _, err := b.startNode(ctx, "a", dir)
 	if err != nil {
 		return err
@@ -126,6 +135,7 @@ func (b *programBench) measureRunThroughput(ctx context.Context, dir string, slo
 	if err := b.simulate(ctx, s, node); err != nil {
 		return err
 	}
+
 	var printed lineCounter
 	cmd := b.command(ctx, seq(30*slots), b.Binary, "run", "--node", node.url, "--elsewhere", "--lines", "--", "sleep", "1")
 	cmd.Stdout = &printed
@@ -139,9 +149,11 @@ func (b *programBench) measureRunThroughput(ctx context.Context, dir string, slo
 			b.fail(err)
 		}
 	})
+
 	if err := waitUntil(ctx, "outputs", 1, printed.Load); err != nil {
 		return err
 	}
+
 	window := time.Duration(min(b.scaled(80)+10, 80)) * time.Second / 10
 	_ = ctxtime.Sleep(ctx, window/2) // warm-up; the next Sleep returns the same error
 	printedBefore, completedBefore, begin := printed.Load(), s.completed.Load(), time.Now()
@@ -150,10 +162,12 @@ func (b *programBench) measureRunThroughput(ctx context.Context, dir string, slo
 	}
 	f.Value = float64(printed.Load()-printedBefore) / time.Since(begin).Seconds()
 	completed := float64(s.completed.Load()-completedBefore) / time.Since(begin).Seconds()
+
 	isStopping.Store(true)
 	_ = run.stop() // exits with the code for an interrupt
 	s.stop()
 	err = node.stop()
+
 	jobs := float64(max(s.completed.Load(), 1))
 	f.Baseline, f.Ratio = "the slots", f.Value/float64(slots)
 	f.Note = fmt.Sprintf("1-second jobs printed in %v (%.0f/s completed); CPU per job: node %.2f ms, run %.2f ms",
@@ -165,6 +179,7 @@ func (b *programBench) measureRunThroughput(ctx context.Context, dir string, slo
 func (b *programBench) measureWorker(ctx context.Context) error {
 	n := b.scaled(3000)
 	var breakdown string
+
 	got, base, err := b.compareWithXargs(ctx, seq(n), b.cores, "true", func() (usage, error) {
 		node, _, err := b.startNode(ctx, "a", "data")
 		if err != nil {
@@ -173,6 +188,7 @@ func (b *programBench) measureWorker(ctx context.Context) error {
 		run, worker, err := b.runOnWorker(ctx, node.url, node.url, b.cores, seq(n), "--lines", "--", "true", "{}")
 		err = errors.Join(err, node.stop())
 		breakdown = fmt.Sprintf("; run %.2f, node %.2f, worker %.2f ms", milliseconds(run.cpu)/float64(n), milliseconds(node.usage.cpu)/float64(n), milliseconds(worker.cpu)/float64(n))
+
 		total := usage{wall: run.wall, cpu: run.cpu + node.usage.cpu + worker.cpu, written: node.usage.written}
 		for _, written := range []float64{run.written, worker.written} {
 			if !math.IsNaN(written) { // unlike the node, these may write nothing
@@ -184,6 +200,7 @@ func (b *programBench) measureWorker(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b.addCPU("run, node and worker", got, n, b.addCPU("xargs", base, n, 0, ""), breakdown)
 	b.add(Figure{Name: "written", Value: got.written / 1e3 / float64(n), Unit: "kB/job", Note: "by all three"})
 	return nil
@@ -198,10 +215,12 @@ func (b *programBench) measureAttachedFile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	node, _, err := b.startNode(ctx, "a", "data")
 	if err != nil {
 		return err
 	}
+
 	written := map[int]float64{}
 	for _, n := range []int{few, many} {
 		_, worker, err := b.runOnWorker(ctx, node.url, node.url, "1", seq(n), "--with", names[0], "--lines", "--", "sh", "-c", "test -s "+names[0])
@@ -210,6 +229,7 @@ func (b *programBench) measureAttachedFile(ctx context.Context) error {
 		}
 		written[n] = worker.written / 1e6
 	}
+
 	b.add(Figure{Name: "written by the worker", Value: max(written[many]-written[few], 0) / (many - few), Unit: "MB/job",
 		Note: fmt.Sprintf("a file of %.4g MB, one slot, jobs %d to %d", float64(size)/1e6, few+1, many)})
 	b.add(Figure{Name: "written at first", Value: written[few], Unit: "MB", Note: fmt.Sprintf("jobs 1 to %d", few)})
@@ -223,10 +243,12 @@ func (b *programBench) measureStdin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	node, _, err := b.startNode(ctx, "a", "data")
 	if err != nil {
 		return err
 	}
+
 	var sent, received byteCounter
 	runURL, err := b.relay(ctx, node, &sent)
 	if err != nil {
@@ -236,10 +258,12 @@ func (b *programBench) measureStdin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	_, worker, err := b.runOnWorker(ctx, runURL, workerURL, b.cores, "", append(names, "--", "sh", "-c", "test $(wc -c) -eq "+strconv.Itoa(size))...)
 	if err != nil {
 		return err
 	}
+
 	total, note := float64(n)*size, fmt.Sprintf("per byte of input, %d inputs of 8 MiB", n)
 	b.add(Figure{Name: "sent by run", Value: float64(sent.Load()) / total, Unit: "bytes/byte", Note: note})
 	b.add(Figure{Name: "received by the worker", Value: float64(received.Load()) / total, Unit: "bytes/byte", Note: note})
@@ -256,15 +280,18 @@ func (b *programBench) measurePair(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	nodes := []*child{first, second}
 	if err := b.waitInSync(ctx, nodes); err != nil {
 		return err
 	}
+
 	n := 2 * b.scaled(5000)
 	s := &simulation{slots: min(n, 200)}
 	if err := b.simulate(ctx, s, nodes...); err != nil {
 		return err
 	}
+
 	begin := time.Now()
 	var submits sync.WaitGroup
 	for _, node := range nodes {
@@ -279,8 +306,10 @@ func (b *programBench) measurePair(ctx context.Context) error {
 		return err
 	}
 	took := time.Since(begin)
+
 	s.stop()
 	err = errors.Join(first.stop(), second.stop())
+
 	b.add(Figure{Name: "submit to result", Value: float64(n) / took.Seconds(), Unit: "jobs/s",
 		Note: fmt.Sprintf("%d simulated slots; %d of %d results acknowledged by one node only", s.slots, s.local.Load(), n)})
 	b.addCPU("both nodes", usage{wall: took, cpu: first.usage.cpu + second.usage.cpu}, n, 0, "")

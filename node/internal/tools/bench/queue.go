@@ -62,6 +62,7 @@ func Queue(ctx context.Context, cfg Config) (_ []Figure, err error) {
 		return nil, fmt.Errorf("create a folder for the databases: %w", err)
 	}
 	defer os.RemoveAll(cfg.Dir)
+
 	b := &queueBench{Config: cfg}
 	for _, part := range []struct {
 		name string
@@ -77,6 +78,7 @@ func Queue(ctx context.Context, cfg Config) (_ []Figure, err error) {
 			return nil, fmt.Errorf("measure %s: %w", part.name, err)
 		}
 	}
+
 	return b.figures, nil
 }
 
@@ -124,6 +126,7 @@ func (b *queueBench) measureEnqueueRate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b.add(Figure{Name: "bare net/http handler", Value: base, Unit: "requests/s", Note: conditions})
 	b.add(Figure{Name: "PUT /enqueue, one node", Value: got.Rate, Unit: "jobs/s", Baseline: "bare handler", Ratio: got.Rate / base,
 		Note: fmt.Sprintf("%s, p50 %s, p99 %s", conditions, got.P50.Round(time.Microsecond), got.P99.Round(time.Microsecond))})
@@ -144,12 +147,14 @@ func (b *queueBench) withBaseline(ctx context.Context, baseline func() (float64,
 		if i == 3 || ctx.Err() != nil {
 			break
 		}
+
 		l, err := measure()
 		if err != nil {
 			return 0, load{}, err
 		}
 		loads = append(loads, l)
 	}
+
 	slices.SortFunc(loads, func(x, y load) int { return cmp.Compare(x.Rate, y.Rate) })
 	return median(bases), loads[len(loads)/2], ctx.Err()
 }
@@ -196,6 +201,7 @@ func (b *queueBench) measureBatches(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b.add(Figure{Name: "bare SQLite insert", Value: base, Unit: "rows/s", Note: "transactions of 1,024 rows, no index"})
 	b.add(Figure{Name: "POST /v1/jobs/batch, one node", Value: got.Rate, Unit: "jobs/s", Baseline: "bare SQLite", Ratio: got.Rate / base,
 		Note: fmt.Sprintf("%d jobs, one connection, replies read", b.Jobs)})
@@ -206,6 +212,7 @@ func (b *queueBench) measureBatches(ctx context.Context) error {
 func submit(ctx context.Context, url string, n int, iterations uint64) (time.Duration, error) {
 	var seed [8]byte
 	_, _ = rand.Read(seed[:]) // never fails
+
 	r, w := io.Pipe()
 	go func() {
 		out := bufio.NewWriterSize(w, 64<<10)
@@ -223,17 +230,20 @@ func submit(ctx context.Context, url string, n int, iterations uint64) (time.Dur
 		}
 		w.CloseWithError(out.Flush()) //nolint:errcheck // always nil
 	}()
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url+"/v1/jobs/batch", r)
 	if err != nil {
 		return 0, err
 	}
 	req.Header.Set("Content-Type", api.MediaNDJSON)
+
 	begin := time.Now()
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return 0, err
 	}
 	defer res.Body.Close()
+
 	lines, failed := 0, 0
 	in := bufio.NewReaderSize(res.Body, 64<<10)
 	for {
@@ -249,6 +259,7 @@ func submit(ctx context.Context, url string, n int, iterations uint64) (time.Dur
 			failed++
 		}
 	}
+
 	if lines != n || failed > 0 {
 		return 0, fmt.Errorf("got %d replies for %d jobs, %d of them errors", lines, n, failed)
 	}
@@ -347,6 +358,7 @@ func hashRate(body []byte, duration time.Duration) float64 {
 				n++
 				runtime.KeepAlive(v)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			sum += float64(n) / time.Since(begin).Seconds()
@@ -361,6 +373,7 @@ func (b *queueBench) measureIdleLatency(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var took []time.Duration
 	for i := range 300 {
 		begin := time.Now()
@@ -369,6 +382,7 @@ func (b *queueBench) measureIdleLatency(ctx context.Context) error {
 		}
 		took = append(took, time.Since(begin))
 	}
+
 	slices.Sort(took)
 	b.add(Figure{Name: "idle: enqueue to result, p50", Value: float64(took[len(took)/2].Microseconds()) / 1e3, Unit: "ms",
 		Note: fmt.Sprintf("%d jobs of 2 iterations one by one, p99 %s", len(took), took[len(took)*99/100].Round(time.Microsecond))})
@@ -385,10 +399,12 @@ func runOneJob(ctx context.Context, url, data string) error {
 		return err
 	}
 	defer res.Body.Close()
+
 	var id api.WorkID
 	if err := json.NewDecoder(res.Body).Decode(&id); err != nil {
 		return err
 	}
+
 	var j api.Job
 	if err := getJSON(ctx, url+"/v1/jobs/"+id.ID+"?wait=10s", &j); err != nil {
 		return err

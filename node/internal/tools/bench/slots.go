@@ -51,6 +51,7 @@ func (b *programBench) simulate(ctx context.Context, s *simulation, nodes ...*ch
 			return fmt.Errorf("connect slot %d: %w", i+1, err)
 		}
 		context.AfterFunc(ctx, func() { _ = conn.Close() })
+
 		c := &slotConn{conn: conn, in: bufio.NewReader(conn), headers: "Host: " + host + "\r\nAuthorization: Bearer " + b.token}
 		b.running.Go(func() {
 			if err := s.work(ctx, c, i); ctx.Err() == nil {
@@ -65,6 +66,7 @@ func (b *programBench) simulate(ctx context.Context, s *simulation, nodes ...*ch
 func (s *simulation) work(ctx context.Context, c *slotConn, i int) error {
 	leasePath := fmt.Sprintf("/v1/work?wait=5s&lease=7s&cores=8&arch=%s&worker=w%d", runtime.GOARCH, i/8)
 	jobDuration := s.jobDuration * time.Duration(i+1) / time.Duration(s.slots) // the first job is shortened, so that slots do not finish in waves
+
 	for {
 		res, input, err := c.do(ctx, http.MethodPost, leasePath, "")
 		if err != nil {
@@ -73,6 +75,7 @@ func (s *simulation) work(ctx context.Context, c *slotConn, i int) error {
 		if res.StatusCode != http.StatusOK {
 			continue
 		}
+
 		lease := "/v1/leases/" + res.Header.Get(api.HeaderLease)
 		if _, _, err := c.do(ctx, http.MethodGet, lease, ""); err != nil {
 			return err
@@ -80,11 +83,13 @@ func (s *simulation) work(ctx context.Context, c *slotConn, i int) error {
 		if s.onStart != nil {
 			s.onStart(input)
 		}
+
 		time.Sleep(jobDuration)
 		jobDuration = s.jobDuration
 		if res, _, err = c.do(ctx, http.MethodPut, lease, res.Header.Get(api.HeaderJob)+"\n"); err != nil {
 			return err
 		}
+
 		if res.StatusCode == http.StatusOK {
 			if res.Header.Get(api.HeaderDurability) != "both" {
 				s.local.Add(1)
@@ -107,6 +112,7 @@ func (c *slotConn) do(ctx context.Context, method, path, body string) (*http.Res
 		if _, err := fmt.Fprintf(c.conn, "%s %s HTTP/1.1\r\n%s\r\nContent-Length: %d\r\n\r\n%s", method, path, c.headers, len(body), body); err != nil {
 			return nil, nil, err
 		}
+
 		res, err := http.ReadResponse(c.in, nil)
 		if err != nil {
 			return nil, nil, err
@@ -115,6 +121,7 @@ func (c *slotConn) do(ctx context.Context, method, path, body string) (*http.Res
 		if err != nil || res.StatusCode/100 == 2 || res.StatusCode == http.StatusGone {
 			return res, reply, err
 		}
+
 		if res.Header.Get("Retry-After") == "" || res.Close || attempt == 30 {
 			return nil, nil, fmt.Errorf("%s: %s: %s", method, res.Status, reply)
 		}

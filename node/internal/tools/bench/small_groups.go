@@ -46,6 +46,7 @@ func (s *smallBench) measureNewGroupLatency(ctx context.Context) error {
 	if err := s.fill(ctx, backlog); err != nil {
 		return err
 	}
+
 	started := make(chan time.Time, n)
 	isWorking, setWorking := context.WithCancel(ctx) // isWorking is done once the first job has started
 	defer setWorking()
@@ -58,12 +59,14 @@ func (s *smallBench) measureNewGroupLatency(ctx context.Context) error {
 		time.Sleep(time.Millisecond)
 		return nil, err
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	defer stop()
 	workers.Go(func() { s.clientWorkers(slots, handle)(ctx) })
 	<-isWorking.Done()
+
 	var took []time.Duration
 	for i := range n {
 		url := fmt.Sprintf("%s/v1/kinds/%s/jobs?group=new-%d", s.url, smallKind, i)
@@ -76,6 +79,7 @@ func (s *smallBench) measureNewGroupLatency(ctx context.Context) error {
 		}
 		took = append(took, d)
 	}
+
 	if left := s.status(ctx, s.nodes[0]).AllKinds.Jobs.Queued; left < int64(s.numGroups) {
 		return fmt.Errorf("the %d jobs of the long groups ended before the last new group started", backlog)
 	}

@@ -230,10 +230,12 @@ func (d *demo) prepare() error {
 	if d.dir, err = os.MkdirTemp(temp, "workmanager-demo-"); err != nil {
 		return fmt.Errorf("create a temporary folder: %w", err)
 	}
+
 	addrs, err := freeAddrs(4)
 	if err != nil {
 		return err
 	}
+
 	folder := filepath.Join(d.dir, "keys")
 	hosts := []keys.Host{{Node: "a", Hosts: []string{"127.0.0.1"}}, {Node: "b", Hosts: []string{"127.0.0.1"}}}
 	made, err := keys.Init(folder, hosts, keys.NodeTTL, time.Now(), func(keys.Made) string { return "" })
@@ -242,6 +244,7 @@ func (d *demo) prepare() error {
 	}
 	ca, operator := filepath.Join(folder, keys.CAFile), made.Tokens["operator"]
 	d.token = made.Tokens["client"]
+
 	for i, h := range hosts {
 		n := &node{name: h.Node, listen: addrs[2*i], dir: filepath.Join(d.dir, h.Node)}
 		n.process = d.newProcess("node "+n.name, "node", "--name", n.name, "--listen", n.listen, "--gossip", addrs[2*i+1], "--join", addrs[3-2*i],
@@ -249,6 +252,7 @@ func (d *demo) prepare() error {
 		n.client = &client.Client{URLs: []string{n.listen}, CAFile: ca, Token: operator}
 		d.nodes[i] = n
 	}
+
 	d.pairClient = &client.Client{URLs: []string{addrs[0], addrs[2]}, CAFile: ca, Token: operator, WaitMin: 10 * time.Millisecond, WaitMax: 100 * time.Millisecond, Rounds: 30}
 	return nil
 }
@@ -286,6 +290,7 @@ func (d *demo) resubmitLost(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
+
 	count := 0
 	for id, j := range d.jobs {
 		if _, kept := stored[id]; !kept && j.local {
@@ -295,6 +300,7 @@ func (d *demo) resubmitLost(ctx context.Context, n *node) error {
 			count++
 		}
 	}
+
 	if count > 0 {
 		d.logf("resubmitted %s that only node a had stored", jobs.Plural(count, "job"))
 	}
@@ -311,6 +317,7 @@ func (d *demo) waitInSync(ctx context.Context, n *node) error {
 			return ctx.Err()
 		default:
 		}
+
 		j := hashJob{data: fmt.Sprintf("demo %s: is node %s there? %d", d.begin, n.name, try), iterations: 1}
 		id, got, err := j.enqueue(ctx, n.client)
 		if err == nil {
@@ -321,6 +328,7 @@ func (d *demo) waitInSync(ctx context.Context, n *node) error {
 		} else if ctx.Err() == nil && !errors.Is(err, client.ErrUnreachable) {
 			return err
 		}
+
 		if ctxtime.Sleep(ctx, 2*pollInterval) != nil {
 			return ctx.Err()
 		}
@@ -344,6 +352,7 @@ func (d *demo) submitBatch(ctx context.Context, n *node, count int, iterations u
 			}
 		}
 	}
+
 	for s, err := range n.client.Batch(ctx, all, jobs.AckDefault) {
 		if err = errors.Join(err, s.Err); err != nil {
 			return 0, fmt.Errorf("submit the batch: %w", err)
@@ -372,6 +381,7 @@ func (d *demo) startClients(ctx context.Context) (stop func() int) {
 				if err == nil {
 					d.recordJob(id, j, got)
 				}
+
 				d.mu.Lock()
 				d.result.LongestStall = max(d.result.LongestStall, took)
 				if err != nil {
@@ -383,6 +393,7 @@ func (d *demo) startClients(ctx context.Context) (stop func() int) {
 			}
 		})
 	}
+
 	return func() int {
 		cancel()
 		all.Wait()
@@ -399,10 +410,12 @@ func (d *demo) waitStatus(ctx context.Context, n *node, isReached func(done, ope
 		if err != nil {
 			return false, fmt.Errorf("get the status of node %s: %w", n.name, err)
 		}
+
 		open := s.Queued + s.Leased
 		if isReached(s.Completed, open) {
 			return true, nil
 		}
+
 		if time.Since(printedAt) > time.Second {
 			printedAt = time.Now()
 			d.logf("  %s left", jobs.Plural(open, "hash job"))
@@ -462,6 +475,7 @@ func (d *demo) waitConverged(ctx context.Context) (values map[jobs.ID]jobs.Value
 		if err != nil || len(a) != len(b) {
 			return false, err
 		}
+
 		values, homes = map[jobs.ID]jobs.Value{}, map[jobs.ID]string{}
 		for id, v := range a {
 			w, ok := b[id]

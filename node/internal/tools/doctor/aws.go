@@ -25,6 +25,7 @@ func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
 		d.add("AWS", Warn, "pass the node's --cluster, --ami, --subnets and --types; the node logs the defaults that it chose", "the permissions were not checked")
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 10*d.Timeout)
 	defer cancel()
 	cloud, err := awscloud.New(ctx, awscloud.Config{Cluster: d.Cluster, Profile: f.Profile, PublicIP: f.PublicIP})
@@ -32,11 +33,13 @@ func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
 		d.add("AWS", Fail, "set AWS_REGION, and attach a role to the instance", "%v", err)
 		return
 	}
+
 	fleet := ec2.Config{Cluster: d.Cluster, Max: f.MaxWorkers, Types: f.Types, Spot: f.Spot}
 	for _, subnet := range f.Subnets {
 		id, zone, _ := strings.Cut(subnet, "=")
 		fleet.Subnets = append(fleet.Subnets, ec2.Subnet{ID: id, Zone: zone})
 	}
+
 	want := awscloud.Place{Image: f.AMI, Subnets: fleet.Subnets, SecurityGroup: f.SecurityGroup}
 	place, err := cloud.Find(ctx, want, awscloud.ArchOf(f.Types[0]))
 	switch {
@@ -45,6 +48,7 @@ func (d *doctor) checkAWS(ctx context.Context, f Fleet) {
 	case err != nil:
 		d.add("AWS", Warn, "pass the node's --ami, --subnets and --worker-sg", "the dry run may differ from the node's launches: %v", err)
 	}
+
 	first := fleet.Request(0, 0)
 	first.Spot = f.Spot // check the Spot permissions even with --max-workers 0
 	d.checkPermissions(ctx, cloud.At(place), first)
@@ -81,6 +85,7 @@ func (d *doctor) checkQuota(ctx context.Context, cloud *awscloud.Cloud, fleet ec
 			return
 		}
 	}
+
 	var spot awscloud.Quota
 	onDemand, err := cloud.Quota(ctx, awscloud.OnDemandQuota)
 	if err == nil && fleet.Spot {
@@ -90,6 +95,7 @@ func (d *doctor) checkQuota(ctx context.Context, cloud *awscloud.Cloud, fleet ec
 		d.add("quota", Skip, "", "the vCPU quota is not checked: %v", err)
 		return
 	}
+
 	free := fmt.Sprintf("%d of %d on-demand vCPUs", onDemand.Free(), onDemand.Limit)
 	raise := "raise the EC2 quota " + awscloud.OnDemandQuota
 	if fleet.Spot {
@@ -97,6 +103,7 @@ func (d *doctor) checkQuota(ctx context.Context, cloud *awscloud.Cloud, fleet ec
 		raise += " or " + awscloud.SpotQuota
 	}
 	raise += " under Service Quotas"
+
 	switch n := fleet.WorkersWithin(onDemand.Free(), spot.Free()); n {
 	case fleet.Max:
 		d.add("quota", OK, "", "%s are free for workers: enough for --max-workers %d", free, fleet.Max)

@@ -132,6 +132,7 @@ func (d *doctor) address(s string) (host string, secure bool) {
 func (d *doctor) checkPort(ctx context.Context, what, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, d.Timeout)
 	defer cancel()
+
 	begin := time.Now()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -144,6 +145,7 @@ func (d *doctor) checkPort(ctx context.Context, what, addr string) bool {
 	}
 	defer conn.Close()
 	took := time.Since(begin)
+
 	// The kernel accepts connections even for a stopped process. A running server responds to
 	// this request, if only with a TLS error.
 	end, _ := ctx.Deadline()
@@ -158,6 +160,7 @@ func (d *doctor) checkPort(ctx context.Context, what, addr string) bool {
 		d.add("port", Fail, unresponsiveFix, "%s at %s accepts connections but does not respond within %s", what, addr, d.Timeout)
 		return false
 	}
+
 	d.add("port", OK, "", "%s at %s responds over TCP in %s", what, addr, display.Duration(took))
 	if host, _, err := net.SplitHostPort(addr); err == nil && IsLoopbackName(host, conn.RemoteAddr().String()) {
 		d.add("address", Warn, "use an address that other machines can reach, also in --listen and --gossip, or remove the name from the loopback line of /etc/hosts",
@@ -263,6 +266,7 @@ func (d *doctor) fetchStatus(ctx context.Context, u, token string) (api.Status, 
 	defer cancel()
 	cl := &client.Client{URLs: []string{u}, Token: token, CAFile: d.CA, CACopy: d.CACopy, Rounds: 1}
 	defer cl.Close()
+
 	begin := time.Now()
 	st, err := cl.Status(ctx)
 	if err != nil {
@@ -273,6 +277,7 @@ func (d *doctor) fetchStatus(ctx context.Context, u, token string) (api.Status, 
 		d.add("status", Fail, fix, "%s: %v", u, err)
 		return st, false
 	}
+
 	took := time.Since(begin)
 	// The node read its clock at some time during the request. Assume the middle, with an error of half the duration.
 	skew := st.Now.Sub(begin.Add(took / 2))
@@ -383,6 +388,7 @@ func (d *doctor) checkGossip(ctx context.Context, addr string) {
 	} else {
 		d.add("port", OK, "", "gossip at %s responds over TCP", addr)
 	}
+
 	switch {
 	case udpErr == nil:
 		d.add("port", OK, "", "gossip at %s responds over UDP in %s", addr, display.Duration(took))

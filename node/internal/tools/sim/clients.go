@@ -14,10 +14,12 @@ func (w *world) enqueue(n *node) {
 	if !n.up {
 		return
 	}
+
 	count := 1
 	if w.chance(0.1) {
 		count = 2 + w.rng.IntN(3)
 	}
+
 	batch := make([]jobs.Job, 0, count)
 	ids := make([]jobs.ID, 0, count)
 	for range count {
@@ -25,6 +27,7 @@ func (w *world) enqueue(n *node) {
 		if slices.Contains(ids, j.id) {
 			continue
 		}
+
 		sub := jobs.Job{ID: j.id, V1: wk.v1, Iterations: wk.iterations, Priority: uint8(w.rng.IntN(2))}
 		if wk.hasCheckpoints() { // a repeated key may request more checkpoints than the first time
 			sub.Keep = uint16(w.step % 4)
@@ -37,10 +40,12 @@ func (w *world) enqueue(n *node) {
 		}
 		batch, ids = append(batch, sub), append(ids, j.id)
 	}
+
 	n.write("enqueue", ids, func() ([]jobs.Outcome, error) {
 		n.enqueuing = true
 		out, err := n.rows.Enqueue(ctx, batch)
 		n.enqueuing = false
+
 		for i := range out {
 			j := w.job(ids[i])
 			w.stats.Enqueued++
@@ -65,12 +70,14 @@ func (w *world) checkLookup() {
 	if len(w.jobs) == 0 {
 		return
 	}
+
 	j := w.jobs[max(len(w.jobs)-1-w.step%8, 0)]
 	for _, n := range w.nodes {
 		peer := n.peer()
 		if !n.up || n.shadow[j.i].exists || !peer.shadow[j.i].exists {
 			continue
 		}
+
 		w.stats.Looks++
 		if peer.up && w.link == [2]bool{true, true} { // the peer is reachable and has the job
 			continue
@@ -87,10 +94,12 @@ func (w *world) retry() {
 	if w.step%3 > 0 || !n.up {
 		return
 	}
+
 	for _, j := range w.jobs[max(len(w.jobs)-20, 0):] {
 		if p := &n.shadow[j.i]; !p.exists || p.job.Rank != jobs.Failed || p.job.Purged || p.job.Retries > 2 {
 			continue
 		}
+
 		j.retried = true
 		w.stats.Retried++
 		n.call(func() {
@@ -122,6 +131,7 @@ func (w *world) nextSubmission() (*job, jobInput) {
 		}
 		return j, j.inputs[w.rng.IntN(len(j.inputs))]
 	}
+
 	j := &job{i: len(w.jobs), keyed: w.chance(1.0 / 3), inputs: []jobInput{w.newInput()}}
 	j.id = jobs.ID{0: 1, 6: 0x70, 8: 0x80} // a UUID of version 7, or of version 8 for a job with an idempotency key
 	if j.keyed {
@@ -130,6 +140,7 @@ func (w *world) nextSubmission() (*job, jobInput) {
 	}
 	binary.BigEndian.PutUint32(j.id[1:], w.rng.Uint32())
 	binary.BigEndian.PutUint32(j.id[12:], uint32(j.i+1<<20))
+
 	w.jobs = append(w.jobs, j)
 	for _, n := range w.nodes {
 		n.shadow = append(n.shadow, shadowRow{})
@@ -176,6 +187,7 @@ func (w *world) changeJob(n *node) {
 	if j == nil {
 		return
 	}
+
 	var what string
 	var apply func(jobs.Job, store.Clock) (jobs.Job, bool)
 	switch {
@@ -214,6 +226,7 @@ func (w *world) changeJob(n *node) {
 			return j.Pull()
 		}
 	}
+
 	w.traceNodeEvent(what, j.i)
 	facts := []store.Fact{{ID: j.id, Apply: apply}}
 	commit := func() ([]jobs.Outcome, error) {
@@ -221,6 +234,7 @@ func (w *world) changeJob(n *node) {
 		if err != nil {
 			return nil, err
 		}
+
 		e := &effects[0]
 		if !e.Found {
 			w.violate("I1", j, "%v lost the job", n)
@@ -241,6 +255,7 @@ func (w *world) changeJob(n *node) {
 		}
 		return []jobs.Outcome{{Job: e.Job, LSeq: e.LSeq, Existed: !e.Changed}}, nil
 	}
+
 	switch what {
 	case "cancel", "purge", "consume":
 		n.write(what, []jobs.ID{j.id}, commit)

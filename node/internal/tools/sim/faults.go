@@ -41,6 +41,7 @@ func (w *world) replaceDisk(n *node) {
 	if !w.hasAllPeerRows(n.peer()) {
 		return
 	}
+
 	if n.up {
 		n.kill()
 	}
@@ -50,6 +51,7 @@ func (w *world) replaceDisk(n *node) {
 			w.jobs[i].isDropped[n.i] = true
 		}
 	}
+
 	n.lastLSeq, n.floor = 0, time.Time{}
 	n.diskFaults++
 	for _, c := range w.clients { // a restored disk may have no record of which results were dropped
@@ -57,6 +59,7 @@ func (w *world) replaceDisk(n *node) {
 	}
 	n.damaged = true
 	clear(n.shadow)
+
 	if n.backup != nil && w.rng.IntN(2) == 0 {
 		w.traceNodeEvent("restored", n.i)
 		w.stats.Faults[faultRestored]++
@@ -68,11 +71,13 @@ func (w *world) replaceDisk(n *node) {
 		n.storage = w.newStorage()
 		n.start()
 	}
+
 	for i, j := range w.jobs {
 		if j.isAckedBoth && !n.peer().shadow[i].exists && !n.shadow[i].exists && !j.isDropped[0] && !j.isDropped[1] {
 			w.violate("I1", j, "acknowledged as both, but lost with the disk of %v", n)
 		}
 	}
+
 	if w.chance(0.5) {
 		n.kill()
 	}

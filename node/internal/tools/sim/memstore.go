@@ -150,6 +150,7 @@ func (d *disk) open(node string, boot jobs.ID, now func() time.Time) *memStore {
 	if d.node != node {
 		panic("sim: the disk of " + d.node + " in node " + node)
 	}
+
 	d.starts++
 	s := &memStore{d: d, name: node, boot: boot, now: now, start: d.starts, reading: d.reading, lastTimestamp: max(d.floor, d.promise)}
 	s.blobState = newBlobState()
@@ -164,10 +165,12 @@ func (d *disk) open(node string, boot jobs.ID, now func() time.Time) *memStore {
 			break
 		}
 	}
+
 	d.chain = append(d.chain, jobs.Boot{ID: boot, StartLSeq: d.lseq + 1, StartRSeq: d.rseq + 1})
 	if len(d.chain) > 1000 {
 		d.chain = d.chain[1:]
 	}
+
 	s.reconcileBlobs()
 	return s
 }
@@ -211,12 +214,14 @@ func (s *memStore) commit(write func()) error {
 	if err := s.checkOpen(); err != nil {
 		return err
 	}
+
 	s.changed = s.changed[:0]
 	undo := s.beginTx()
 	write()
 	s.recheckParked()
 	s.crashBeforeCommit(undo)
 	defer s.unlink()
+
 	if len(s.changed) == 0 {
 		return nil
 	}
@@ -250,6 +255,7 @@ func (s *memStore) putRow(old *memRow, row jobs.Row, via jobs.ID, copied bool) *
 	d, now := s.d, row.Job
 	d.lseq++
 	r := &memRow{job: now, lseq: d.lseq, ext: row.Ext, via: via, brief: row.Brief}
+
 	was := jobs.Rank(0)
 	if old == nil {
 		d.n++
@@ -262,6 +268,7 @@ func (s *memStore) putRow(old *memRow, row jobs.Row, via jobs.ID, copied bool) *
 	if now.Purged {
 		r.ext = nil
 	}
+
 	switch {
 	case now.Rank != jobs.Completed:
 		r.rseq = 0
@@ -279,6 +286,7 @@ func (s *memStore) putRow(old *memRow, row jobs.Row, via jobs.ID, copied bool) *
 			d.results.add(int64(r.rseq), r)
 		}
 	}
+
 	d.feed.add(int64(r.lseq), r)
 	d.rows[now.ID] = r
 	s.updateRefs(old, r)
@@ -286,6 +294,7 @@ func (s *memStore) putRow(old *memRow, row jobs.Row, via jobs.ID, copied bool) *
 	if now.Purged && (old == nil || !old.job.Purged) {
 		d.conflictLosers = slices.DeleteFunc(d.conflictLosers, func(j jobs.Job) bool { return j.ID == now.ID })
 	}
+
 	s.changed = append(s.changed, jobs.Changed{Row: r.toRow(), Via: via, Copy: copied})
 	return r
 }
@@ -307,6 +316,7 @@ func (s *memStore) updateCounts(j *jobs.Job, by int64) {
 			c.Remaining = c.Remaining.Sub(j.Remaining())
 		}
 	}
+
 	if j.Pulled {
 		c.Pulled += by
 	}
@@ -343,11 +353,13 @@ func (s *memStore) Record(_ context.Context, facts []store.Fact) ([]store.Effect
 				out[i] = s.changeParked(f)
 				continue
 			}
+
 			now, changed := f.Apply(r.job, s.nextTimestamp)
 			if _, lacks := s.firstMissing(&jobs.Row{Job: now, Brief: r.brief}); lacks && r.job.Rank == jobs.Failed {
 				out[i] = store.Effect{Job: r.job, LSeq: r.lseq, Found: true, Err: jobs.Errorf(jobs.CodeNotFailed, "the input of job %v is no longer kept", f.ID)}
 				continue
 			}
+
 			if changed {
 				r = s.put(r, now, r.ext, jobs.ID{}, false)
 			} else {
@@ -393,18 +405,21 @@ func (s *memStore) openRows(want func(j *jobs.Job) bool) []*memRow {
 func (s *memStore) Expire(context.Context) (n int, err error) {
 	d := s.d
 	floor := fromMicros(d.floor)
+
 	err = s.commit(func() {
 		maps.DeleteFunc(d.pulls, func(_ string, l keyList) bool { return l.at < d.floor })
 		for i, r := range d.feed.rows {
 			if r == nil || !r.job.Ended() || !r.job.Key().Before(floor) {
 				continue
 			}
+
 			d.feed.rows[i] = nil
 			d.feed.live--
 			if r.rseq > 0 {
 				d.droppedRSeq = max(d.droppedRSeq, r.rseq)
 				d.results.set(int64(r.rseq), nil)
 			}
+
 			s.updateCounts(&r.job, -1)
 			delete(d.rows, r.job.ID)
 			s.updateRefs(r, nil)
@@ -460,10 +475,12 @@ func (s *memStore) Results(_ context.Context, q jobs.ResultsQuery) (jobs.Results
 	if err != nil {
 		return jobs.Results{}, err
 	}
+
 	out := jobs.Results{Results: []jobs.Result{}}
 	if q.After != "" {
 		out.Restarted = mark.IsLost || d.droppedRSeq > mark.After
 	}
+
 	last := mark.After
 	for i := d.results.find(int64(mark.After) + 1); i < len(d.results.keys); i++ {
 		r := d.results.rows[i]
@@ -477,6 +494,7 @@ func (s *memStore) Results(_ context.Context, q jobs.ResultsQuery) (jobs.Results
 		out.Results = append(out.Results, jobs.Result{ID: r.job.ID, Value: r.job.Result, Iterations: r.job.Iterations, DoneAt: r.job.DoneAt})
 		last = r.rseq
 	}
+
 	if !out.More {
 		last = max(last, d.rseq)
 	}

@@ -49,6 +49,7 @@ func (w *world) send(m message, from *node) {
 		w.stats.Faults[faultDropped]++
 		return
 	}
+
 	if w.chance(0.03 * w.faultRate) {
 		w.stats.Faults[faultDuplicated]++
 		again := m
@@ -58,11 +59,13 @@ func (w *world) send(m message, from *node) {
 		}
 		w.net = append(w.net, again)
 	}
+
 	if d := w.delay(m.to); d > 0 {
 		m.due = w.t + d
 		w.net = append(w.net, m)
 		return
 	}
+
 	_ = from
 	w.deliverMessage(&m)
 }
@@ -78,6 +81,7 @@ func (w *world) requestFeed(n *node) {
 		}
 		n.request = 0 // the request has timed out
 	}
+
 	w.traceNodeEvent("pull", n.i)
 	w.stats.Pulls++
 	rows := 1 + w.rng.IntN(12)
@@ -87,6 +91,7 @@ func (w *world) requestFeed(n *node) {
 	if w.chance(0.02 * w.faultRate) {
 		n.crashIn = 1 + w.rng.IntN(4)
 	}
+
 	w.sendRequest(n, rows)
 }
 
@@ -149,6 +154,7 @@ func (w *world) serve(m *message) {
 			}
 			w.violate("I10", nil, "%v failed a request: %v", n, err)
 		}
+
 		if n.rows.Chain().Covers(m.req.Cursor) {
 			n.ackWrites(&m.req.Cursor)
 		} else {
@@ -157,6 +163,7 @@ func (w *world) serve(m *message) {
 				w.stats.Resets++
 			}
 		}
+
 		w.send(message{to: n.peer(), number: m.number, starts: m.starts, sentAt: m.sentAt, req: m.req, reply: &reply}, n)
 	})
 }
@@ -171,17 +178,20 @@ func (w *world) handleReply(m *message) {
 		w.handleFloorReply(m)
 		return
 	}
+
 	if n.request == m.number {
 		n.request = 0
 	} else if w.t-m.sentAt > maxReplyAge {
 		return
 	}
+
 	n.call(func() {
 		w.stats.Rows += len(m.reply.Rows)
 		was := n.rows.Reading().Cursor
 		if err := n.eng.Take(ctx, *m.req, *m.reply); err != nil {
 			w.violate("I3", nil, "%v rejected a reply: %v", n, err)
 		}
+
 		if now := n.rows.Reading().Cursor; was != m.req.Cursor && now != was {
 			w.violate("I9", nil, "%v: a late reply moves the cursor from %+v to %+v", n, was, now)
 		}
@@ -190,6 +200,7 @@ func (w *world) handleReply(m *message) {
 				w.violate("I6", w.job(r.Job.ID), "%v rejected a job that has not ended: %+v", n, r.Job)
 			}
 		}
+
 		n.recordFloor()
 		n.ackWrites(nil)
 	})
@@ -267,6 +278,7 @@ func (w *world) deliverGossip(*node) {
 	if len(w.packets) == 0 {
 		return
 	}
+
 	k := w.rng.IntN(len(w.packets))
 	if w.chance(0.5) {
 		k = max(len(w.packets)-1-w.rng.IntN(4), 0)
@@ -276,8 +288,10 @@ func (w *world) deliverGossip(*node) {
 	if !n.up {
 		return
 	}
+
 	w.traceNodeEvent("copies", n.i)
 	w.stats.Copies++
+
 	n.call(func() {
 		was := n.rows.Reading().Cursor
 		n.ackWrites(nil)
@@ -285,6 +299,7 @@ func (w *world) deliverGossip(*node) {
 		if err := n.eng.TakeCopies(ctx, p.boot, p.rows); err != nil {
 			w.violate("I10", nil, "%v: %v", n, err)
 		}
+
 		n.ackWrites(nil)
 		if now := n.rows.Reading().Cursor; now != was {
 			w.violate("I10", nil, "%v: gossip moves the cursor from %+v to %+v", n, was, now)

@@ -103,10 +103,12 @@ func (w *world) checkCommit(n *node, c *jobs.Changed) {
 	j := w.job(c.Job.ID)
 	p := &n.shadow[j.i]
 	w.hash(uint64(n.i)<<62 ^ uint64(j.i)<<40 ^ uint64(c.LSeq))
+
 	if c.LSeq <= n.lastLSeq {
 		w.violate("I8", j, "%v committed the job at lseq %d, after lseq %d", n, c.LSeq, n.lastLSeq)
 	}
 	n.lastLSeq = c.LSeq
+
 	now := &c.Job
 	if now.Purged && (now.V1 != jobs.Value{} || now.Result != jobs.Value{} || now.Checkpoint != jobs.Progress{} || now.Keep > 0 || now.Rungs != "" || now.Rank == jobs.Open) {
 		w.violate("I16", j, "%v purged the job but keeps %+v", n, *now)
@@ -129,6 +131,7 @@ func (w *world) checkCommit(n *node, c *jobs.Changed) {
 	if now.Rank == jobs.Open && now.Checkpoint.Done > 0 && now.Checkpoint.Done >= now.Iterations {
 		w.violate("J2", j, "%v has a checkpoint at the end of the chain", n)
 	}
+
 	if p.exists {
 		if m := jobs.Merge(p.job, *now); !m.Equal(*now) {
 			w.violate("I5", j, "%v goes back from %+v to %+v", n, p.job, *now)
@@ -139,6 +142,7 @@ func (w *world) checkCommit(n *node, c *jobs.Changed) {
 	} else if !now.Ended() && w.mustStayEnded(j) && !n.enqueuing {
 		w.violate("I7", j, "%v reopened the job after retention dropped it: %+v", n, *now)
 	}
+
 	if now.Rank == jobs.Failed && strings.HasPrefix(now.Err, jobs.ObsoleteReason) {
 		isOpenAtBoth := j.isAckedBoth && !j.ended
 		if isOpenAtBoth || w.totalDiskFaults() == 0 {
@@ -149,6 +153,7 @@ func (w *world) checkCommit(n *node, c *jobs.Changed) {
 	if now.Pulled && !j.isDelivered {
 		w.violate("I18", j, "%v marked an undelivered result as pulled: %+v", n, *now)
 	}
+
 	if w.cfg.Trace != nil {
 		w.tracef("    %s: %d at lseq %d: %v home %s/%d gc %v", n.name, j.i, c.LSeq, now.Rank, now.Home, now.OwnEpoch, now.GCAfter.Sub(base))
 	}
@@ -163,6 +168,7 @@ func (w *world) checkAcked(n *node, p *pendingAck, want *jobs.Job) {
 	if p.operation == "purge" && !j.isPurgeAcked {
 		j.isPurgeAcked, j.diskFaults = true, w.totalDiskFaults()
 	}
+
 	for _, x := range w.nodes {
 		at := &x.shadow[j.i]
 		if x == peer && (peer.diskFaults != n.servedFaults || peer.diskFaults != p.diskFaults) || j.isDropped[0] || j.isDropped[1] {
@@ -171,6 +177,7 @@ func (w *world) checkAcked(n *node, p *pendingAck, want *jobs.Job) {
 		if want.Ended() && want.Key().Before(x.floor) {
 			continue // the row is below the floor, so the node drops or ignores it
 		}
+
 		if !at.exists {
 			w.violate("I1", j, "%v acknowledged %s as both, but the job is not at %v", n, p.operation, x)
 		}
@@ -210,11 +217,13 @@ func (w *world) checkExpired(n *node, count int) {
 		if !p.exists || !p.job.Ended() || !p.job.Key().Before(floor) {
 			continue
 		}
+
 		expected++
 		j := w.jobs[i]
 		if !j.ended {
 			w.violate("I6", j, "%v dropped a job that never ended", n)
 		}
+
 		first := !j.isDropped[0] && !j.isDropped[1]
 		if first {
 			j.faultsAtDrop = n.faultsAtFloor
@@ -224,6 +233,7 @@ func (w *world) checkExpired(n *node, count int) {
 		if w.cfg.Trace != nil {
 			w.tracef("    %s: %d dropped", n.name, i)
 		}
+
 		// A client that has not seen the dropped result must get a cursor restart. That is not required after a disk
 		// fault, because the wiped or restored node may ignore the row.
 		if first && p.job.Rank == jobs.Completed && !p.job.Purged && w.totalDiskFaults() == n.faultsAtFloor {
@@ -232,6 +242,7 @@ func (w *world) checkExpired(n *node, count int) {
 			}
 		}
 	}
+
 	if expected != count {
 		w.violate("I6", nil, "%v has dropped %d rows below its floor %v, want %d", n, count, floor.Sub(base), expected)
 	}
@@ -248,6 +259,7 @@ func (w *world) compareWithShadow(n *node, invariant string) {
 			w.violate(invariant, j, "%v has %+v, but its commits reported %+v", n, *r, *p)
 		}
 	})
+
 	for i := range n.shadow {
 		if n.shadow[i].exists {
 			extra--
@@ -301,6 +313,7 @@ func (c *client) read(n *node, limit int) (more bool) {
 	if err != nil {
 		w.violate("I15", nil, "%v: %v", n, err)
 	}
+
 	if c.at != n || c.diskFaults != w.totalDiskFaults() || page.Restarted {
 		c.series++
 	}
@@ -311,8 +324,10 @@ func (c *client) read(n *node, limit int) (more bool) {
 		}
 		c.missed, c.restartedAt = c.missed[:0], w.t
 	}
+
 	c.at, c.diskFaults, c.cursor = n, w.totalDiskFaults(), page.Cursor
 	w.stats.Results += len(page.Results)
+
 	for i := range page.Results {
 		r := &page.Results[i]
 		j := w.job(r.ID)
@@ -326,6 +341,7 @@ func (c *client) read(n *node, limit int) (more bool) {
 		if k < 0 {
 			w.violate("I5", j, "%v returned a wrong result", n)
 		}
+
 		if g.series != c.series {
 			g.series, g.inSeries = c.series, 0
 		}
@@ -335,6 +351,7 @@ func (c *client) read(n *node, limit int) (more bool) {
 		}
 		g.inputs, g.inSeries = g.inputs|bit, g.inSeries|bit
 	}
+
 	w.hash(uint64(len(page.Results)) ^ 0xabc)
 	if w.cfg.Trace != nil {
 		w.tracef("%d %.2fs client %d reads at %s: %d results, more %v, restarted %v, cursor %s", w.step, float64(w.t)/1e6, c.i, n.name, len(page.Results), page.More, page.Restarted, c.cursor)
@@ -363,9 +380,11 @@ func (w *world) converge() {
 			n.start()
 		}
 	}
+
 	for len(w.net) > 0 {
 		w.tick(20_000)
 	}
+
 	idleRounds := 0
 	for round := 0; idleRounds < 3; round++ {
 		if round == 400 {
@@ -382,6 +401,7 @@ func (w *world) converge() {
 			idleRounds = 0
 		}
 	}
+
 	for _, n := range w.nodes {
 		for _, p := range n.waits {
 			p.until = 0
@@ -389,10 +409,12 @@ func (w *world) converge() {
 		n.ackWrites(nil)
 		w.compareWithShadow(n, "I3")
 	}
+
 	a, b := w.nodes[0], w.nodes[1]
 	if fa, fb := a.floor, b.floor; !fa.Equal(fb) {
 		w.violate("I3", nil, "floors %v and %v", fa.Sub(base), fb.Sub(base))
 	}
+
 	digest := w.cfg.SQLite || w.cfg.Seed%8 == 0
 	var sum [2]int64
 	for i, j := range w.jobs {
@@ -416,6 +438,7 @@ func (w *world) converge() {
 	if sum[0] != sum[1] {
 		w.violate("I3", nil, "equal rows, different digests")
 	}
+
 	w.clients = append(w.clients, &client{w: w, i: len(w.clients), seen: make([]seenResult, len(w.jobs))}) // add a client that starts only now
 	for _, c := range w.clients {
 		if !reachesEnd(w.rng, len(w.jobs), func(i, limit int) bool { return c.read(w.nodes[i], limit) }) {

@@ -71,6 +71,7 @@ func runPrograms(c Config) (out Outcome, err error) {
 	w.groupRNG = rand.New(rand.NewPCG(c.Seed, 0x96))
 	w.fewJobs = w.chance(0.4)
 	w.retention = []time.Duration{2 * time.Second, time.Hour, time.Hour}[w.rng.IntN(3)]
+
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
@@ -81,6 +82,7 @@ func runPrograms(c Config) (out Outcome, err error) {
 		default:
 			panic(fmt.Sprintf("seed %d, step %d: %v", c.Seed, w.step, r))
 		}
+
 		for _, n := range w.nodes {
 			if n != nil {
 				n.disk.drop()
@@ -89,10 +91,12 @@ func runPrograms(c Config) (out Outcome, err error) {
 		out.Seed, out.Trace, out.Stats = c.Seed, w.trace, w.stats
 		out.Runs, out.Steps = 1, w.step
 	}()
+
 	for i := range w.nodes {
 		w.nodes[i] = &programNode{w: w, i: i, name: string(rune('a' + i)), disk: w.newDisk()}
 		w.nodes[i].start()
 	}
+
 	w.runSteps()
 	w.converge()
 	return out, nil
@@ -144,6 +148,7 @@ func (w *programWorld) runSteps() {
 		{5, w.stepWorker}, {retries, w.retry}, {3, w.readResults}, {4, w.checkListed}, {2, w.gossip}, {5, w.stepRetention}, {0.3, w.requestAsOldRelease}, {0.4, w.corruptFile},
 		{3 * w.faultRate, w.toggleLinks}, {3 * w.faultRate, w.crash}, {6, w.restart}, {2, w.takeBackup}, {0.5 + 0.5*w.faultRate, w.replaceDisk},
 	}
+
 	for w.step = 0; w.step < w.cfg.Steps; w.step++ {
 		w.tick(stepMicros/2 + w.rng.Int64N(stepMicros))
 		k := pickOp(w.rng, ops)
@@ -169,6 +174,7 @@ func (w *programWorld) tick(us int64) {
 		w.deliver(&m)
 		i = 0
 	}
+
 	for _, n := range w.nodes {
 		if n.up {
 			n.eng.Step()

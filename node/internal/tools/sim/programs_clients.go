@@ -27,6 +27,7 @@ func (w *programWorld) submit(n *programNode) {
 	if !n.up {
 		return
 	}
+
 	var j *programJob
 	if len(w.jobs) > 0 && w.chance(0.25) {
 		j = w.jobs[w.rng.IntN(len(w.jobs))]
@@ -43,11 +44,13 @@ func (w *programWorld) submit(n *programNode) {
 			}
 			j.inputs = append(j.inputs, part)
 		}
+
 		j.order = jobs.Order{ID: j.id, Action: jobs.Action{Kind: "k", Args: []jobs.Arg{jobs.Arg(fmt.Sprint(len(w.jobs)))}}}
 		w.schedule(&j.order, n.now())
 		w.joinGroup(&j.order)
 		w.jobs = append(w.jobs, j)
 	}
+
 	o, starts := j.order, n.starts
 	o.Files = nil
 	var held []jobs.Upload
@@ -58,6 +61,7 @@ func (w *programWorld) submit(n *programNode) {
 			u.Release()
 		}
 	}()
+
 	for i, c := range j.inputs {
 		u, err := n.rows.upload(c)
 		if err != nil {
@@ -76,6 +80,7 @@ func (w *programWorld) submit(n *programNode) {
 			}
 		}
 	}
+
 	w.stats.Enqueued++
 	n.write(j, false, func() (jobs.Outcome, error) {
 		out, err := n.rows.Submit(ctx, []jobs.Order{o})
@@ -116,6 +121,7 @@ func (n *programNode) ackWrites() {
 			kept = append(kept, p)
 			continue
 		}
+
 		if durability := n.eng.TimeOut(p.w, jobs.AckDefault); !durability[0].Both { // ends the wait
 			w.stats.Local++
 			continue
@@ -123,6 +129,7 @@ func (n *programNode) ackWrites() {
 		w.stats.Both++
 		w.checkConfirmed(n, p)
 	}
+
 	clear(n.waits[len(kept):])
 	n.waits = kept
 }
@@ -192,6 +199,7 @@ func (w *programWorld) change(n *programNode) {
 	if !n.up {
 		return
 	}
+
 	r, how := w.pickRow(n, w.chance(0.5)), w.rng.IntN(5)
 	if w.fewJobs && w.chance(0.9) {
 		how = 3
@@ -204,6 +212,7 @@ func (w *programWorld) change(n *programNode) {
 	if r == nil {
 		return
 	}
+
 	j := w.job(r.Job.ID)
 	switch how {
 	case 0:
@@ -243,6 +252,7 @@ func (w *programWorld) retry(n *programNode) {
 	if !n.up || r == nil {
 		return
 	}
+
 	j := w.job(r.Job.ID)
 	if w.chance(0.7) {
 		var held []jobs.Upload
@@ -254,6 +264,7 @@ func (w *programWorld) retry(n *programNode) {
 		}
 		n.check("retry", n.rows.KeepInputs(ctx, j.id, held))
 	}
+
 	j.retries = max(j.retries, r.Job.Retries+1)
 	n.record(j, false, func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Retry(at()) })
 	if n.row(j.id).Job.Retries > r.Job.Retries {
@@ -272,12 +283,14 @@ func (w *programWorld) readResults(n *programNode) {
 func (w *programWorld) readResultsPage(n *programNode, limit int) (more bool) {
 	got, err := n.rows.Results(ctx, jobs.ResultsQuery{Kind: "k", After: w.cursor, Limit: limit, PeerBoot: peerBoot(n.eng)})
 	n.check("results", err)
+
 	w.cursor = got.Cursor
 	w.stats.Results += len(got.Results)
 	w.tracef("%v returns %d results", n, len(got.Results))
 	for i := range got.Results {
 		w.job(got.Results[i].ID).seen = true
 	}
+
 	for _, j := range w.jobs {
 		if got.More || j.seen || j.purged {
 			continue

@@ -64,6 +64,7 @@ func (w *programWorld) checkDelayed(n *programNode, s *fileProgramStore) {
 			w.violate("delay", j, "still delayed at %v, %v after it was due", n, n.now().Sub(t.Due))
 		}
 	}
+
 	for _, k := range s.Kinds() {
 		got += k.Delayed - k.Held
 	}
@@ -83,6 +84,7 @@ func (w *programWorld) leaseAndDelay(n *programNode, s *fileProgramStore) {
 	if l == nil {
 		return
 	}
+
 	j, now := w.job(l.Job.ID), n.now()
 	if now.Before(j.order.RunAt) {
 		w.violate("delay", j, "%v leased the job %v before its start", n, j.order.RunAt.Sub(now))
@@ -92,6 +94,7 @@ func (w *programWorld) leaseAndDelay(n *programNode, s *fileProgramStore) {
 	if hasSameDelay && l.Job.Retries == 0 && w.diskFaults() == 0 && now.Before(p.until) { // a manual retry ends a delay
 		w.violate("delay", j, "%v leased the job %v before the end of its delay", n, p.until.Sub(now))
 	}
+
 	report := jobs.TaskReport{Ticket: l.Ticket, Back: true, RetryAfter: time.Duration(1+w.delayRNG.IntN(2000)) * time.Millisecond}
 	if w.delayRNG.IntN(3) == 0 {
 		report.Back, report.Error = false, "try later"
@@ -99,11 +102,13 @@ func (w *programWorld) leaseAndDelay(n *programNode, s *fileProgramStore) {
 	out, err := s.Report(ctx, []jobs.TaskReport{report})
 	n.check("delay", err)
 	n.check("delay", out[0].Err)
+
 	t := out[0].Task
 	isSnoozed := t.Failures == l.Task.Failures && t.IsDelayed()
 	if report.Back && !isSnoozed {
 		w.violate("delay", j, "a snooze left phase %d and %d failures after %d", t.Phase, t.Failures, l.Task.Failures)
 	}
+
 	j.delay = requestedDelay{t.Attempt, t.Revision, t.By, now.Add(report.RetryAfter)}
 	w.stats.Delayed++
 }
@@ -113,6 +118,7 @@ func (w *programWorld) leaseAndDelay(n *programNode, s *fileProgramStore) {
 func (w *programWorld) readEnded(n *programNode, s *fileProgramStore, limit int) (more bool) {
 	rows, page, err := s.EndedAfter(ctx, jobs.ResultsQuery{After: w.endedCursor, Limit: limit, PeerBoot: peerBoot(n.eng)})
 	n.check("ended", err)
+
 	w.endedCursor = page.Cursor
 	for i := range rows {
 		j := w.job(rows[i].Job.ID)
@@ -121,6 +127,7 @@ func (w *programWorld) readEnded(n *programNode, s *fileProgramStore, limit int)
 	if page.More {
 		return true
 	}
+
 	for _, j := range w.jobs {
 		r := n.row(j.id)
 		if r == nil || !r.Job.Ended() || r.Job.Purged || w.isRetired(j) {
@@ -130,6 +137,7 @@ func (w *programWorld) readEnded(n *programNode, s *fileProgramStore, limit int)
 		if r.Job.Rank == jobs.Failed && mayReopen {
 			continue // the job may be open again at the other node
 		}
+
 		covers := func(seen jobs.Job) bool { return isAtLeast(&seen, &r.Job) }
 		if !slices.ContainsFunc(j.seenEnds, covers) {
 			w.violate("ended", j, "the cursor skipped the job, which is %v at %v after %d retries", r.Job.Rank, n, r.Job.Retries)

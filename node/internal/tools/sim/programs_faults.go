@@ -66,10 +66,12 @@ func (w *programWorld) replaceDisk(n *programNode) {
 	if !n.isCaughtUp || !p.isCaughtUp {
 		return
 	}
+
 	if n.up {
 		n.kill()
 	}
 	w.recordDiskFault(n)
+
 	if n.backup != nil && w.rng.IntN(2) == 0 {
 		w.tracef("%v is restored", n)
 		w.stats.Faults[faultRestored]++
@@ -90,6 +92,7 @@ func (w *programWorld) replaceDisk(n *programNode) {
 		n.disk.drop()
 		n.disk = w.newDisk()
 	}
+
 	n.start()
 	if w.chance(0.5) {
 		n.kill()
@@ -119,11 +122,13 @@ func (w *programWorld) corruptFile(n *programNode) {
 	if !n.up || !n.isCaughtUp || !n.peer().isCaughtUp || r == nil || len(r.Contents()) == 0 {
 		return
 	}
+
 	c := r.Contents()[w.rng.IntN(len(r.Contents()))]
 	b := n.rows.file(c)
 	if b == nil {
 		return
 	}
+
 	w.tracef("%v loses a file of job %d", n, w.index(r.Job.ID))
 	w.stats.Faults[faultFileDamaged]++
 	w.recordDiskFault(n)
@@ -132,6 +137,7 @@ func (w *programWorld) corruptFile(n *programNode) {
 	} else {
 		n.disk.overwriteBlob(c, w.corruptBytes(b))
 	}
+
 	n.crashIn = 0 // cancels a scheduled crash
 	offer, err := n.rows.Offer(ctx, jobs.Want{ID: r.Job.ID, Sum: c.Sum, Size: c.Size})
 	if err != nil || offer.Body != nil || n.rows.file(c) != nil {

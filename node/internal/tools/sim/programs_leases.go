@@ -32,6 +32,7 @@ func (s *fileProgramStore) stepWorker(n *programNode, j *programJob) {
 	n.check("lease", s.TrustTicketKeys(ctx, n.peer().rows.(*fileProgramStore).TicketKeys()))
 	n.check("lease", s.ExpireLeases(ctx, s.LeaseTime()))
 	n.check("lease", s.ExpireBlobs(ctx, n.now()))
+
 	t, _, err := s.Task(ctx, j.id)
 	n.check("lease", err)
 	if _, err := s.TicketJob(j.ticket); err != nil { // no ticket (lease token) yet, or the signing key was lost with a disk
@@ -43,6 +44,7 @@ func (s *fileProgramStore) stepWorker(n *programNode, j *programJob) {
 		j.ticket, j.attempt = ticket, t.Attempt+1
 		return
 	}
+
 	if w.chance(0.7) {
 		if _, err = s.RenewTask(ctx, j.ticket, ttl, w.rng.Float64()); err == nil {
 			w.stats.Renewed++
@@ -53,6 +55,7 @@ func (s *fileProgramStore) stepWorker(n *programNode, j *programJob) {
 		n.check("lease", failed)
 		err = out[0].Err
 	}
+
 	if err != nil && (jobs.CodeOf(err) == jobs.CodeInternal || t.Phase == jobs.Leased && t.Attempt == j.attempt) {
 		w.violate("lease", j, "%v rejected the lease holder: %v", n, err)
 	}

@@ -33,12 +33,14 @@ func (w *programWorld) send(m envelope) {
 		w.stats.Faults[faultDropped]++
 		return
 	}
+
 	if w.chance(0.04 * w.faultRate) {
 		w.stats.Faults[faultDuplicated]++
 		again := m
 		again.due = w.t + 1 + w.rng.Int64N(2_000_000)
 		w.net = append(w.net, again)
 	}
+
 	if late := m.want != nil && w.slowBlobs; late || w.chance(0.2*w.faultRate) {
 		w.stats.Faults[faultDelayed]++
 		maxDelay := int64(400_000)
@@ -49,6 +51,7 @@ func (w *programWorld) send(m envelope) {
 		w.net = append(w.net, m)
 		return
 	}
+
 	w.deliver(&m)
 }
 
@@ -102,6 +105,7 @@ func (w *programWorld) handleOffer(n *programNode, m *envelope) {
 	case m.body != nil:
 		offer.Body = io.NopCloser(bytes.NewReader(m.body))
 	}
+
 	w.tracef("%v fetches for job %d at %d: %d bytes, row %v", n, w.index(m.want.ID), m.want.LSeq, len(m.body), offer.Row != nil)
 	check := func() {}
 	if p := n.rows.parked(m.want.ID); m.body == nil && p != nil && p.LSeq != m.want.LSeq {
@@ -109,6 +113,7 @@ func (w *programWorld) handleOffer(n *programNode, m *envelope) {
 	}
 	changed, err := n.rows.Got(ctx, *m.want, offer)
 	check()
+
 	if !garbled {
 		n.check("fetch", err)
 	} else if b := n.rows.file(blobOf(m.body)); b != nil && !bytes.Equal(b, m.body) {
@@ -159,6 +164,7 @@ func (w *programWorld) deliver(m *envelope) {
 	if !w.link[1-n.i] || !n.up {
 		return
 	}
+
 	n.call(func() {
 		switch {
 		case m.do != nil:
@@ -177,6 +183,7 @@ func (w *programWorld) deliver(m *envelope) {
 			if r := n.row(m.want.ID); offer == (jobs.Offer{}) && r != nil {
 				w.violate("known", w.job(m.want.ID), "%v reports no such job, but has it as %v", n, r.Job.Rank)
 			}
+
 			answer := envelope{to: n.peer(), starts: m.starts, number: m.number, sentAt: m.sentAt, want: m.want, offer: &offer}
 			if offer.Body != nil {
 				b, err := io.ReadAll(offer.Body)
@@ -204,6 +211,7 @@ func (w *programWorld) handleReply(n *programNode, m *envelope) {
 		r := &m.reply.Rows[i]
 		w.tracef("%v receives job %d %v at %d, %d blobs", n, w.index(r.Job.ID), r.Job.Rank, r.LSeq, len(r.Contents()))
 	}
+
 	if n.starts != m.starts {
 		return
 	}
@@ -212,6 +220,7 @@ func (w *programWorld) handleReply(n *programNode, m *envelope) {
 	} else if w.t-m.sentAt > maxReplyAge {
 		return
 	}
+
 	check := func() {}
 	if len(m.reply.Rows) > 0 && m.req.Cursor != n.rows.Reading().Cursor {
 		check = w.expectParkedUnchanged(n, m.reply.Rows[0].Job.ID, "a late chunk")

@@ -20,10 +20,12 @@ func (w *programWorld) converge() {
 			n.start()
 		}
 	}
+
 	for idleRounds, round := 0, 0; idleRounds < 4; round++ {
 		if round == maxRounds {
 			w.violate("rest", nil, "the nodes do not converge; versions are parked: %v, %v", w.nodes[0].rows.Parking().Any(), w.nodes[1].rows.Parking().Any())
 		}
+
 		heads := [2]jobs.LSeq{w.nodes[0].rows.Head(), w.nodes[1].rows.Head()}
 		at := [2]jobs.Cursor{w.nodes[0].rows.Reading().Cursor, w.nodes[1].rows.Reading().Cursor}
 		w.tick(1_100_000) // microseconds
@@ -38,6 +40,7 @@ func (w *programWorld) converge() {
 					w.violate("group", j, "stuck at %v", n)
 				}
 			}
+
 			wants, err := n.rows.Wants(ctx, 100)
 			must(err)
 			for _, want := range wants {
@@ -45,14 +48,17 @@ func (w *programWorld) converge() {
 				w.send(envelope{to: n.peer(), starts: n.starts, want: &want})
 			}
 		}
+
 		if idleRounds++; busy || heads != [2]jobs.LSeq{w.nodes[0].rows.Head(), w.nodes[1].rows.Head()} ||
 			at != [2]jobs.Cursor{w.nodes[0].rows.Reading().Cursor, w.nodes[1].rows.Reading().Cursor} {
 			idleRounds = 0
 		}
 	}
+
 	w.checkFiles()
 	w.checkRows()
 	w.checkReaders()
+
 	w.cursor, w.endedCursor = "", "" // check again with new readers, which start from the beginning
 	for _, j := range w.jobs {
 		j.seen, j.seenEnds = false, nil
@@ -82,6 +88,7 @@ func (w *programWorld) checkRows() {
 	// only once the node has a peer.
 	a.reloadShadow()
 	b.reloadShadow()
+
 	for _, j := range w.jobs {
 		x, y := a.row(j.id), b.row(j.id)
 		switch {
@@ -95,10 +102,12 @@ func (w *programWorld) checkRows() {
 		case !x.Job.Equal(y.Job):
 			w.violate("rest", j, "the rows differ after convergence\na %+v\nb %+v", x.Job, y.Job)
 		}
+
 		if a := jobs.Receive(x, *y, time.Time{}); a.Changed {
 			w.violate("rest", j, "the briefs differ: %+v and %+v", x.Brief, y.Brief)
 		}
 		w.checkAttempts(j, x.Brief, y.Brief)
+
 		if w.isRetired(j) {
 			continue
 		}
@@ -125,6 +134,7 @@ func (w *programWorld) checkFiles() {
 			if r.Job.Purged || r.Job.Expired {
 				return
 			}
+
 			if r.Job.Rank == jobs.Failed && n.rows.cachesInputs() {
 				for _, p := range w.job(r.Job.ID).inputs {
 					referenced[blobOf(p).Sum] = int64(len(p))
@@ -137,6 +147,7 @@ func (w *programWorld) checkFiles() {
 				}
 			}
 		})
+
 		if left := n.rows.countOrphans(referenced); left != 0 {
 			w.violate("left", nil, "%v keeps %d unreferenced blobs", n, left)
 		}
