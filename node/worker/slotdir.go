@@ -31,6 +31,7 @@ func (d *slotDir) prepare(ctx context.Context, workDir string, cache *fileCache,
 		}
 	}
 	d.files = files
+
 	d.clean()
 	if d.Path() == "" || filepath.Dir(d.Path()) != workDir {
 		d.remove()
@@ -40,6 +41,7 @@ func (d *slotDir) prepare(ctx context.Context, workDir string, cache *fileCache,
 		}
 		d.Use(dir)
 	}
+
 	var missing []client.TaskFile
 	for _, f := range files {
 		if !d.Stamp(f.Path).Exists() {
@@ -49,12 +51,14 @@ func (d *slotDir) prepare(ctx context.Context, workDir string, cache *fileCache,
 	if err := cache.copyFiles(ctx, missing, read, d.Path()); err != nil {
 		return err
 	}
+
 	for _, f := range missing {
 		// Backdate the file, so that a write by the program shows in its modification time. If this fails, the next
 		// job gets a new copy.
 		_ = os.Chtimes(filepath.Join(d.Path(), f.Path), time.Time{}, time.Now().Add(-command.BackdateTime))
 		d.Keep(f.Path)
 	}
+
 	return nil
 }
 

@@ -74,6 +74,7 @@ func (w *programWorker) work(ctx context.Context, cfg hashworker.Config, run fun
 	o := w.options
 	w.stop = stop
 	w.activity = &activity{lastJob: time.Now(), lastResponse: time.Now()}
+
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		for ctxtime.Sleep(ctx, time.Second) == nil {
@@ -85,6 +86,7 @@ func (w *programWorker) work(ctx context.Context, cfg hashworker.Config, run fun
 			cfg.Log.Info("waiting for running programs to finish; a second signal stops them at once", "jobs", n, "timeout", o.ShutdownTimeout)
 		}
 	})
+
 	running, release := ctxtime.WithGrace(ctx, o.ShutdownTimeout)
 	defer release()
 	stop(run(running, ctx, cfg.Cores))
@@ -92,6 +94,7 @@ func (w *programWorker) work(ctx context.Context, cfg hashworker.Config, run fun
 		cfg.Log.Warn("shutdown timeout passed; stopped the remaining programs and released their jobs", "timeout", o.ShutdownTimeout)
 	}
 	watching.Wait()
+
 	if err := context.Cause(ctx); !errors.Is(err, errIdle) && !errors.Is(err, context.Canceled) {
 		return err
 	}
@@ -215,10 +218,12 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 		defer cancel()
 		wait = 0 // no long poll when prefetching: jobs that arrive later may be long ones
 	}
+
 	o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: LeaseDuration, Own: isClientCommand, Unconfined: w.unconfined, As: w.clientName}
 	if w.handlers == nil { // handler processes get jobs regardless of their resource needs
 		o.Has = w.scheduler.resources
 	}
+
 	start := time.Now()
 	leased, err := w.client.TakeBatch(requestCtx, string(target), o, r.jobs)
 	err = w.rotation.Record(target, len(leased), err)
@@ -226,6 +231,7 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 		w.nodes.Record(w.log, start, nil)
 	}
 	w.handleError(leasing, string(target), start, err)
+
 	leased = slices.DeleteFunc(leased, func(job *client.Taken) bool {
 		_, isRequested := w.kindOf(target, job)
 		return !isRequested
@@ -237,6 +243,7 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 			job.Needs = client.Needs{Timeout: job.Needs.Timeout}
 		}
 	}
+
 	leasedAt := time.Now()
 	for i, t := range w.scheduler.endRequest(r, leased) {
 		working.Go(func() {
@@ -259,6 +266,7 @@ func (w *programWorker) handleError(leasing context.Context, kind string, start 
 		w.scheduler.closeIdle(0) // the files of idle slots may be what fills the disk
 		err = nil                // the fault is local; the nodes were reachable
 	}
+
 	w.activity.recordRequest(err)
 	code := workloop.NodeCode(err)
 	isOldNode := code == jobs.CodeNoRoute || code == jobs.CodeMethod
