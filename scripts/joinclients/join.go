@@ -62,10 +62,12 @@ func (l language) join(fsys fs.FS) (string, error) {
 	if err := l.check(modules); err != nil {
 		return "", err
 	}
+
 	entry := modules[len(modules)-1]
 	var out strings.Builder
 	fmt.Fprintf(&out, "%s Code generated from %s by \"go generate ./web\". DO NOT EDIT.\n\n", l.comment, l.dir)
 	fmt.Fprintf(&out, "%s\n%s\n", entry.header, l.mergeImports(modules))
+
 	for _, m := range modules {
 		banner := "---- " + m.path
 		body := strings.Join(m.body, "\n")
@@ -73,12 +75,14 @@ func (l language) join(fsys fs.FS) (string, error) {
 			banner += "\n" + m.description
 			body = l.unexport(m, entry)
 		}
+
 		out.WriteString(l.separator)
 		for _, line := range strings.Split(banner, "\n") {
 			fmt.Fprintln(&out, strings.TrimSpace(l.comment+" "+line))
 		}
 		fmt.Fprintf(&out, "\n%s\n", strings.TrimSpace(body))
 	}
+
 	return out.String(), nil
 }
 
@@ -93,6 +97,7 @@ func (l language) load(fsys fs.FS) ([]*module, error) {
 			return nil, fmt.Errorf("%s: not among the modules listed in scripts/joinclients", file)
 		}
 	}
+
 	var modules []*module
 	for _, name := range l.modules {
 		file := path.Join(l.dir, name+ext)
@@ -106,6 +111,7 @@ func (l language) load(fsys fs.FS) ([]*module, error) {
 		}
 		modules = append(modules, m)
 	}
+
 	return modules, nil
 }
 
@@ -114,8 +120,10 @@ func (l language) parse(file, text string) (*module, error) {
 	if header == nil {
 		return nil, fmt.Errorf("%s:1: missing docstring or comment that describes the module", file)
 	}
+
 	m := &module{path: file, header: header[0]}
 	m.description = strings.TrimSpace(commentMarks.ReplaceAllString(strings.Join(header[1:], ""), ""))
+
 	lines := strings.Split(text, "\n")
 	n := strings.Count(m.header, "\n")
 	inTypeBlock := false
@@ -134,6 +142,7 @@ func (l language) parse(file, text string) (*module, error) {
 		if !inTypeBlock && !l.importStart.MatchString(line) {
 			break
 		}
+
 		first := n + 1
 		for isUnclosed(line) && n+1 < len(lines) {
 			n++
@@ -143,12 +152,14 @@ func (l language) parse(file, text string) (*module, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", m.position(first), err)
 		}
+
 		for _, name := range names {
 			name.line = first
 			name.typeOnly = name.typeOnly || inTypeBlock
 			m.imports = append(m.imports, name)
 		}
 	}
+
 	m.body, m.bodyLine = lines[n:], n+1
 	return m, nil
 }
@@ -202,6 +213,7 @@ func (l language) mergeImports(modules []*module) string {
 			if i.isRelative() {
 				continue
 			}
+
 			statements := values
 			if i.typeOnly {
 				statements = types
@@ -213,6 +225,7 @@ func (l language) mergeImports(modules []*module) string {
 			statements[key] = append(statements[key], i)
 		}
 	}
+
 	return l.formatAll(l.formatStatements(values), l.formatStatements(types))
 }
 

@@ -54,6 +54,7 @@ func longTests(dir string, isSoak bool) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	g := graph{users: map[string][]string{}, tests: map[string]bool{}}
 	for _, entry := range entries {
 		if !strings.HasSuffix(entry.Name(), ".go") {
@@ -63,6 +64,7 @@ func longTests(dir string, isSoak bool) ([]string, error) {
 			return nil, err
 		}
 	}
+
 	reached := map[string]bool{}
 	g.visit(tierPath, reached)
 	if isSoak {
@@ -71,6 +73,7 @@ func longTests(dir string, isSoak bool) ([]string, error) {
 	if !reached["TestMain"] && !reached["init"] { // these two affect every test
 		maps.DeleteFunc(g.tests, func(name string, _ bool) bool { return !reached[name] })
 	}
+
 	return slices.Sorted(maps.Keys(g.tests)), nil
 }
 
@@ -85,6 +88,7 @@ func (g graph) addFile(path string) error {
 	if err != nil {
 		return err
 	}
+
 	isTest := strings.HasSuffix(path, "_test.go")
 	importsTier := false
 	for _, spec := range file.Imports {
@@ -99,6 +103,7 @@ func (g graph) addFile(path string) error {
 	if !isTest {
 		return nil
 	}
+
 	add := func(user string, decl ast.Node) {
 		ast.Inspect(decl, func(n ast.Node) bool {
 			if importsTier && isSoakOnly(n) {
@@ -115,6 +120,7 @@ func (g graph) addFile(path string) error {
 			return true
 		})
 	}
+
 	for _, decl := range file.Decls {
 		switch decl := decl.(type) {
 		case *ast.FuncDecl:
@@ -145,6 +151,7 @@ func (g graph) addFile(path string) error {
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -52,6 +52,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: go test -json … | testlog [-slow DURATION] [SKIPS [RECAP]]")
 		os.Exit(2)
 	}
+
 	lists := []*os.File{os.Stdout, os.Stdout}
 	for i, name := range flag.Args() {
 		var err error
@@ -60,6 +61,7 @@ func main() {
 			os.Exit(2)
 		}
 	}
+
 	if !summarize(os.Stdin, os.Stdout, lists[0], lists[1], opts) {
 		os.Exit(1)
 	}
@@ -71,17 +73,20 @@ func summarize(events io.Reader, out, skips, failures io.Writer, opts options) (
 	times := timings{}
 	var failed recap
 	finished := false
+
 	in := bufio.NewReader(events)
 	for {
 		line, err := in.ReadString('\n')
 		if line == "" && err != nil {
 			break
 		}
+
 		var e event
 		if json.Unmarshal([]byte(line), &e) != nil { // not JSON: a message of the go command itself
 			fmt.Fprint(out, line)
 			continue
 		}
+
 		name := e.Package + " " + e.Test
 		switch e.Action {
 		case "output", "build-output":
@@ -116,6 +121,7 @@ func summarize(events io.Reader, out, skips, failures io.Writer, opts options) (
 				fmt.Fprintf(skips, "SKIPPED: %s: %s\n", name, why)
 			}
 		}
+
 		if e.Action == "pass" || e.Action == "fail" || e.Action == "skip" {
 			delete(output, name)
 			if e.Test == "" {
@@ -128,6 +134,7 @@ func summarize(events io.Reader, out, skips, failures io.Writer, opts options) (
 			}
 		}
 	}
+
 	times.print(out)
 	failed.print(failures)
 	return finished && len(failed) == 0
