@@ -29,10 +29,12 @@ func (co *core) recordRequest(ctx context.Context, req wire.Request) error {
 	if err := co.pair.storePeer(ctx, req.Node); err != nil {
 		return err
 	}
+
 	validCursor, reset := co.store.Chain().Resume(req.Confirmed(), co.store.Head())
 	if reset {
 		validCursor = jobs.Cursor{}
 	}
+
 	now := co.now()
 	co.mu.Lock()
 	defer co.mu.Unlock()
@@ -44,6 +46,7 @@ func (co *core) recordRequest(ctx context.Context, req wire.Request) error {
 	}
 	co.logSession(was)
 	co.refreshNodeState(now)
+
 	if req.Unlisted && co.gossip != nil {
 		co.gossip.Rejoin()
 	}
@@ -71,6 +74,7 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 			return wire.Reply{}, fmt.Errorf("read the feed for node %s: %w", req.Node, err)
 		}
 	}
+
 	isProgramJob := func(r jobs.Row) bool { return r.Job.Kind != "" }
 	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, isProgramJob) { // the first one arrived during the long poll
 		return wire.Reply{}, co.mon.refuse(co.pair.refuseWithoutPrograms(req.Identity))
@@ -78,6 +82,7 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 	if req.ProtoMax < co.pair.neededProtocol() { // a job that needs a newer protocol arrived during the long poll
 		return wire.Reply{}, co.mon.refuse(co.pair.refuseOldProtocol(req.Identity))
 	}
+
 	r := wire.Reply{Hello: co.hello(), Rows: c.Rows, End: wire.End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,
 		More: c.More, RCov: c.RCov, HasRCov: c.HasRCov}}
 	r.Hello.Reset = c.Reset
@@ -89,6 +94,7 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 	} else if req.Cursor.Refilling() && !c.Next.Refilling() {
 		r.End.BackAt = req.Cursor.BackTo
 	}
+
 	co.mu.Lock()
 	co.mon.count.rowsOut.Add(int64(len(c.Rows)))
 	if c.Reset {
@@ -97,6 +103,7 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 	r.End.AckToken = co.out.ackToken
 	co.out.hasSentEnd = !c.More
 	co.mu.Unlock()
+
 	return r, nil
 }
 

@@ -60,6 +60,7 @@ func (s *server) serveBlob(w http.ResponseWriter, r *http.Request) {
 		s.writeError(w, s.mon.refuse(wire.Refusef(wire.RefusedMalformed, "this node stores no blobs")))
 		return
 	}
+
 	offer, err := s.blobs.Offer(r.Context(), jobs.Want{ID: in.Job, Sum: jobs.Value(in.Sum), Size: in.Size})
 	switch {
 	case err != nil:
@@ -69,6 +70,7 @@ func (s *server) serveBlob(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", mediaBlob)
 		w.Header().Set("Content-Length", strconv.FormatInt(in.Size, 10))
 		to := deadlineWriter{w, http.NewResponseController(w)}
+
 		buf := blobBuffers.Get().(*[256 << 10]byte)
 		defer blobBuffers.Put(buf)
 		if _, err := io.CopyBuffer(to, struct{ io.Reader }{offer.Body}, buf[:]); err != nil {
@@ -113,12 +115,14 @@ func (b *blobFetcher) fetchBlobs(ctx context.Context) {
 	if b.blobs == nil {
 		return
 	}
+
 	var all sync.WaitGroup
 	defer all.Wait()
 	var busy [jobs.SizeClasses]int
 	inFlight, ended := map[jobs.Value]bool{}, make(chan jobs.Want)
 	t := time.NewTicker(roundsInterval)
 	defer t.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -129,15 +133,18 @@ func (b *blobFetcher) fetchBlobs(ctx context.Context) {
 		case <-b.fetchSignal:
 		case <-t.C:
 		}
+
 		wants, err := b.blobs.Wants(ctx, 2*maxBlobFetches[0])
 		if err != nil || len(wants) == 0 || !b.peer.Connected() { // the store reports its own errors
 			continue
 		}
+
 		for _, want := range wants {
 			class := want.SizeClass()
 			if inFlight[want.Sum] || busy[class] >= maxBlobFetches[class] {
 				continue
 			}
+
 			inFlight[want.Sum] = true
 			busy[class]++
 			all.Go(func() {
@@ -145,6 +152,7 @@ func (b *blobFetcher) fetchBlobs(ctx context.Context) {
 					b.mon.warn("content", "cannot fetch an input or output from the peer; will retry", "job", want.ID, "bytes", want.Size, "err", err)
 					_ = ctxtime.Sleep(ctx, backoffMax)
 				}
+
 				select {
 				case ended <- want:
 				case <-ctx.Done():
@@ -201,6 +209,7 @@ func (b *blobFetcher) requestBlob(ctx context.Context, want jobs.Want) (jobs.Off
 	if addr == "" {
 		return jobs.Offer{}, ErrNoPeer
 	}
+
 	resp, err := b.net.send(ctx, http.MethodPost, b.net.url(addr, "/peer/content"), blobCall{caller: b.net.caller, Job: want.ID, Sum: want.Sum[:], Size: want.Size})
 	if err != nil {
 		return jobs.Offer{}, err
@@ -208,6 +217,7 @@ func (b *blobFetcher) requestBlob(ctx context.Context, want jobs.Want) (jobs.Off
 	if resp.StatusCode == http.StatusOK && resp.Header.Get("Content-Type") == mediaBlob {
 		return jobs.Offer{Body: resp.Body}, nil
 	}
+
 	defer resp.Body.Close() //nolint:errcheck // read-only
 	switch resp.StatusCode {
 	case http.StatusNoContent:
@@ -220,12 +230,14 @@ func (b *blobFetcher) requestBlob(ctx context.Context, want jobs.Want) (jobs.Off
 		if err != nil {
 			return jobs.Offer{}, err
 		}
+
 		row, err := wire.DecodeRow(payload)
 		if err == nil && row.Job.ID != want.ID {
 			err = errInvalidResponse
 		}
 		return jobs.Offer{Row: &row}, err
 	}
+
 	return jobs.Offer{}, readRefusal(resp)
 }
 

@@ -144,17 +144,20 @@ func (rp *repairer) Compare(ctx context.Context, ask func(context.Context, Summa
 	if !ok || rp.interval <= 0 || r.Peer <= rp.me.Node {
 		return nil
 	}
+
 	now := rp.now()
 	age := min(settledAge, rp.interval)
 	walk := rp.claimComparison(now, age, r)
 	if walk == nil {
 		return nil
 	}
+
 	walk.rows, walk.send = rows, ask
 	ended, err := walk.runSlice(ctx)
 	if err == nil { // a timeout is not work
 		walk.worked += max(rp.now().Sub(now), 0)
 	}
+
 	return rp.finishSlice(ctx, walk, ended, err)
 }
 
@@ -163,11 +166,13 @@ func (rp *repairer) Compare(ctx context.Context, ask func(context.Context, Summa
 func (rp *repairer) claimComparison(now time.Time, age time.Duration, r jobs.Reading) *comparison {
 	_, isOldEnough := rp.core.comparableRows(now, age, 0)
 	why, peer := rp.core.whyNotComparable(r)
+
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
 	if rp.busy {
 		return nil
 	}
+
 	if why == "" && peer.Schema != rp.me.Schema {
 		why = "the nodes run different releases"
 	}
@@ -179,6 +184,7 @@ func (rp *repairer) claimComparison(now time.Time, age time.Duration, r jobs.Rea
 		rp.peerEpoch = compareKey{} // the cursor may have been reset, so wait afterwards as if the peer had restarted
 		return nil
 	}
+
 	if key := (compareKey{peer.Boot, rp.mon.count.resets.Load()}); key != rp.peerEpoch {
 		rp.abandon("the peer has restarted")
 		rp.peerEpoch, rp.due = key, now.Add(age) // wait until the resent rows are old enough to compare
@@ -186,11 +192,13 @@ func (rp *repairer) claimComparison(now time.Time, age time.Duration, r jobs.Rea
 	if rp.due.Sub(now) > max(rp.interval, age, compareRetry, rp.rest) { // the clock was set back
 		rp.due = now
 	}
+
 	isRunning := rp.active != nil && !rp.active.began.IsZero() // began is zero while the comparison is paused
 	isDue := isOldEnough && !now.Before(rp.due)
 	if !isRunning && !isDue {
 		return nil
 	}
+
 	if rp.active == nil {
 		rp.active = &comparison{rp: rp, age: age, boot: peer.Boot, bounds: []int64{math.MinInt64}, repairedIDs: map[jobs.ID]bool{}}
 	}
@@ -218,12 +226,14 @@ func (rp *repairer) finishSlice(ctx context.Context, w *comparison, ended bool, 
 			rp.mon.log.Debug("result of a comparison not sent to the peer", "err", err)
 		}
 	}
+
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
 	rp.busy = false
 	rp.countCompared(w.status, w.counted)
 	w.counted = w.status
 	rp.rest = compareRest * w.worked
+
 	refused, isRefusal := errors.AsType[*wire.Refusal](err)
 	switch {
 	case errors.Is(err, ErrNoPeer), isRefusal && refused.Code != wire.RefusedMalformed: // the comparison resumes later
@@ -246,6 +256,7 @@ func (rp *repairer) finishSlice(ctx context.Context, w *comparison, ended bool, 
 		w.pause(now)
 		w.repairs, rp.due = 0, now.Add(w.age)
 	}
+
 	return nil
 }
 

@@ -21,24 +21,29 @@ func (t *transport) dialPeer(ctx context.Context, _, addr string) (net.Conn, err
 	if fallback == "" {
 		return t.dial(ctx, addr, node)
 	}
+
 	first := addr
 	if t.isFallbackFirst.Load() {
 		first = fallback
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	headStart, endHeadStart := context.WithCancel(ctx)
 	defer endHeadStart()
+
 	winner := make(chan net.Conn, 1)
 	try := func(target string) error {
 		defer endHeadStart()
 		if target != first {
 			_ = ctxtime.Sleep(headStart, fallbackDelay)
 		}
+
 		conn, err := t.dial(ctx, target, node)
 		if err != nil {
 			return err
 		}
+
 		select {
 		case winner <- conn:
 			cancel()
@@ -47,11 +52,13 @@ func (t *transport) dialPeer(ctx context.Context, _, addr string) (net.Conn, err
 		}
 		return nil
 	}
+
 	var wg sync.WaitGroup
 	var fallbackErr error
 	wg.Go(func() { fallbackErr = try(fallback) })
 	err := try(addr)
 	wg.Wait()
+
 	if err != nil && fallbackErr != nil {
 		// fallbackErr is not wrapped: the API may not listen there, so a refusal does not show that the peer has stopped.
 		return nil, fmt.Errorf("%w; at gossip's address: %s", err, fallbackErr.Error())

@@ -137,11 +137,13 @@ func (g *gossiper) receiveCopies(ctx context.Context) {
 			return
 		case p = <-g.copies:
 		}
+
 		boot, rows, err := wire.DecodeCopies(p.data)
 		if err != nil || p.node != g.store.Reading().Peer {
 			g.mon.count.badFrames.Add(1)
 			continue
 		}
+
 		if err := g.core.TakeCopies(ctx, boot, rows); err != nil {
 			g.mon.log.Debug("copies not stored", "err", err)
 		}
@@ -164,12 +166,14 @@ func newOutbox() *outbox {
 func (o *outbox) put(changed []jobs.Changed, peer jobs.ID) (dropped int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for i := range changed {
 		c := &changed[i]
 		isEcho := c.Via != (jobs.ID{}) && c.Via == peer
 		if isEcho || len(c.Job.Rungs) > wire.MaxPacket || c.Job.Kind != "" {
 			continue
 		}
+
 		if _, ok := o.rows[c.Job.ID]; !ok {
 			if len(o.order) >= maxOutbox {
 				dropped++
@@ -179,6 +183,7 @@ func (o *outbox) put(changed []jobs.Changed, peer jobs.ID) (dropped int) {
 		}
 		o.rows[c.Job.ID] = c.Row
 	}
+
 	signal(o.wake)
 	return dropped
 }
@@ -214,6 +219,7 @@ func (g *gossiper) gossipChanges(changed []jobs.Changed) {
 func (g *gossiper) sendCopies(ctx context.Context) {
 	t := time.NewTicker(copyInterval)
 	defer t.Stop()
+
 	budget := 0
 	for {
 		select {
@@ -221,11 +227,13 @@ func (g *gossiper) sendCopies(ctx context.Context) {
 			return
 		case <-g.outbox.wake:
 		}
+
 		for {
 			rows := g.outbox.take(wire.MaxPacket / 200)
 			if len(rows) == 0 {
 				break
 			}
+
 			for len(rows) > 0 {
 				data, n := wire.AppendCopies(nil, g.me.Boot, rows, wire.MaxPacket)
 				if n == 0 { // too large for a packet
@@ -233,6 +241,7 @@ func (g *gossiper) sendCopies(ctx context.Context) {
 					continue
 				}
 				rows = rows[n:]
+
 				for budget < len(data) {
 					select {
 					case <-ctx.Done():
@@ -242,6 +251,7 @@ func (g *gossiper) sendCopies(ctx context.Context) {
 					}
 				}
 				budget -= len(data)
+
 				if g.agent.SendCopies(data) {
 					g.mon.count.copiesOut.Add(int64(n))
 				}

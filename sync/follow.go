@@ -79,12 +79,14 @@ func (f *follower) follow(ctx context.Context) {
 	backoff := backoffMin
 	emptyCount := 0
 	lastFallback := ""
+
 	for ctx.Err() == nil {
 		if addr := f.peer.peerAddr(); addr != "" {
 			if fallback := f.peer.fallbackAddr(addr); fallback != lastFallback {
 				lastFallback = fallback
 				f.net.client.CloseIdleConnections() // they are pooled by name, and lead to the previous address
 			}
+
 			sentAt, before, head := f.now(), f.store.Reading().Cursor, f.store.Head()
 			err := f.followOnce(ctx, addr)
 			if err == nil {
@@ -97,6 +99,7 @@ func (f *follower) follow(ctx context.Context) {
 				}
 				continue
 			}
+
 			if ctx.Err() != nil {
 				return
 			}
@@ -108,6 +111,7 @@ func (f *follower) follow(ctx context.Context) {
 				backoff = heartbeatInterval
 			}
 		}
+
 		t := time.NewTimer(backoff*8/10 + rand.N(backoff*4/10))
 		select {
 		case <-t.C:
@@ -189,6 +193,7 @@ func (f *follower) requestFailed(addr string, err error) {
 	if !refused || !slices.Contains([]string{wire.RefusedSameNode, wire.RefusedTwin}, r.Code) { // the peer has not rejected this node's name
 		f.peer.passTwinCheck()
 	}
+
 	switch {
 	case refused && r.Code == wire.RefusedStopping, errors.Is(err, syscall.ECONNREFUSED):
 		f.core.Refused()
@@ -207,6 +212,7 @@ func (f *follower) requestFailed(addr string, err error) {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		f.core.Lost()
 	}
+
 	f.mon.log.Debug("request to the peer failed", "at", addr, "err", err)
 	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, io.EOF) {
 		f.mon.warn("follow", "cannot read the peer's feed; will retry", "at", addr, "err", err)
@@ -240,6 +246,7 @@ func (f *follower) get(ctx context.Context, addr string, request wire.Request, o
 	if err != nil {
 		return wire.Reply{}, fmt.Errorf("request changes: %w", err)
 	}
+
 	resp, err := f.net.client.Do(req)
 	if err != nil {
 		return wire.Reply{}, err
@@ -248,6 +255,7 @@ func (f *follower) get(ctx context.Context, addr string, request wire.Request, o
 		defer f.net.switchAddr(addr) // once the connection is idle
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode != http.StatusOK {
 		return wire.Reply{}, readRefusal(resp)
 	}
@@ -273,12 +281,14 @@ func (f *follower) readReply(ctx context.Context, body io.Reader, onFrame func()
 	defer frameReaders.Put(frames)
 	frames.Reset(body)
 	hasHello := false
+
 	fail := func(err error) (wire.Reply, error) {
 		if ctx.Err() == nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
 			f.mon.count.badFrames.Add(1)
 		}
 		return wire.Reply{}, err
 	}
+
 	for {
 		kind, payload, err := frames.Next()
 		if err != nil {
@@ -287,6 +297,7 @@ func (f *follower) readReply(ctx context.Context, body io.Reader, onFrame func()
 		if !hasHello && kind != wire.KindHello {
 			return fail(fmt.Errorf("%w: frame %d before the hello", errInvalidResponse, kind))
 		}
+
 		switch kind {
 		case wire.KindHello:
 			if reply.Hello, err = wire.DecodeHello(payload); err == nil {
@@ -320,6 +331,7 @@ func (f *follower) readReply(ctx context.Context, body io.Reader, onFrame func()
 				return reply, nil
 			}
 		}
+
 		if err != nil {
 			return fail(err)
 		}
@@ -333,6 +345,7 @@ func (f *follower) proposeFloor(ctx context.Context) error {
 	if err != nil || !ok {
 		return err
 	}
+
 	addr := f.peer.peerAddr()
 	ctx, cancel := context.WithTimeout(ctx, floorTimeout)
 	defer cancel()
@@ -340,11 +353,13 @@ func (f *follower) proposeFloor(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("propose a floor: %w", err)
 	}
+
 	resp, err := f.net.client.Do(hr)
 	if err != nil {
 		return fmt.Errorf("propose a floor: %w", err)
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode != http.StatusOK {
 		return readRefusal(resp)
 	}
@@ -352,6 +367,7 @@ func (f *follower) proposeFloor(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("propose a floor: %w", err)
 	}
+
 	for {
 		done, err := f.core.FinishFloor(ctx, reply)
 		if done || err != nil {

@@ -67,8 +67,10 @@ func (co *core) snapshot() Peer {
 	r := co.store.Reading()
 	floor, promise := co.store.Floor()
 	now := co.now()
+
 	co.mu.Lock()
 	defer co.mu.Unlock()
+
 	s, c := &co.state, &co.mon.count
 	p := Peer{
 		Node: r.Peer, Session: s.session, Since: s.since, Reason: co.out.reason(), Refused: co.peer.refused,
@@ -82,11 +84,13 @@ func (co *core) snapshot() Peer {
 			Strangers: c.rejectedNodes.Load(), CopiesIn: c.copiesIn.Load(), CopiesOut: c.copiesOut.Load(), CopiesDropped: c.copiesDropped.Load(),
 			FloorRounds: c.floorRounds.Load(), Stolen: c.stolen.Load(), Resets: c.resets.Load()},
 	}
+
 	p.IsRejoining = co.decisions.isPeerRejoining(now)
 	p.Parked, p.ParkedFor = co.parkedStats()
 	if p.Parked > 0 {
 		p.ParkedWhy = co.peer.fetchErr
 	}
+
 	if co.out.requesterBoot == co.peer.hello.Boot && s.peerCursor.Boot != (jobs.ID{}) && s.peerCursor.At >= co.out.lastToSend { // the peer's unread rows came from the peer
 		p.UnderReplicated, p.Lag = 0, 0
 	}
@@ -99,5 +103,6 @@ func (co *core) snapshot() Peer {
 	if !co.pair.Paired() {
 		p.UnderReplicated, p.Lag = 0, 0
 	}
+
 	return p
 }

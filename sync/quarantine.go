@@ -99,6 +99,7 @@ func (w wireQuarantine) row() (jobs.Quarantine, error) {
 	if q.Since, err = wire.FromMicros(w.Since); err != nil {
 		return q, err
 	}
+
 	for _, p := range []struct {
 		to   *jobs.Print
 		text string
@@ -109,6 +110,7 @@ func (w wireQuarantine) row() (jobs.Quarantine, error) {
 		}
 		copy(p.to[:], b)
 	}
+
 	return q, q.Check()
 }
 
@@ -133,9 +135,11 @@ func (qs *quarantineSharer) shareRound(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
+
 	_, sum := host.Quarantines()
 	now := qs.now()
 	boot := qs.peer.identity().Boot
+
 	qs.mu.Lock()
 	s := &qs.lastRound
 	due := now.After(s.next) || s.next.Sub(now) > quarantineInterval || sum != s.attemptedSum || s.boot != boot
@@ -143,6 +147,7 @@ func (qs *quarantineSharer) shareRound(ctx context.Context) error {
 	if !due {
 		return nil
 	}
+
 	_, err := qs.ShareQuarantines(ctx)
 	if errors.Is(err, ErrNoPeer) || errors.Is(err, errNotFoundAtPeer) { // the peer is unreachable, or predates 0.1.0
 		return nil
@@ -166,17 +171,20 @@ func (qs *quarantineSharer) Quarantine(ctx context.Context, ask func(context.Con
 	if !ok {
 		return false, nil
 	}
+
 	rows, sum := host.Quarantines()
 	boot := qs.peer.identity().Boot
 	qs.mu.Lock()
 	mustSendRows := sum != qs.lastRound.sum || boot != qs.lastRound.boot
 	qs.mu.Unlock()
+
 	var reply QuarantineReply
 	for range 2 { // if the sums still differ, a second pass sends the rows as merged with the peer's
 		call := QuarantineCall{caller: qs.net.caller, Sum: hex.EncodeToString(sum[:])}
 		if !mustSendRows {
 			rows = nil
 		}
+
 		for first := true; first || len(rows) > 0; first = false {
 			call.Rows = call.Rows[:0]
 			for _, q := range rows[:min(len(rows), maxQuarantinesPerCall)] {
@@ -184,6 +192,7 @@ func (qs *quarantineSharer) Quarantine(ctx context.Context, ask func(context.Con
 			}
 			rows = rows[len(call.Rows):]
 			call.More = len(rows) > 0
+
 			var err error
 			if reply, err = ask(ctx, call); err != nil {
 				wait := quarantineInterval
@@ -194,18 +203,21 @@ func (qs *quarantineSharer) Quarantine(ctx context.Context, ask func(context.Con
 				return false, err
 			}
 		}
+
 		if reply.Sum != call.Sum {
 			if err := host.TakeQuarantines(ctx, qs.readQuarantines(reply.Rows)); err != nil {
 				return false, err
 			}
 			rows, sum = host.Quarantines()
 		}
+
 		if reply.Sum == hex.EncodeToString(sum[:]) {
 			qs.recordSharing(boot, sum, sum, quarantineInterval)
 			return true, nil
 		}
 		mustSendRows = true
 	}
+
 	qs.recordSharing(boot, sum, jobs.QuarantineSum{}, quarantineInterval)
 	return false, nil
 }
@@ -225,16 +237,19 @@ func (qs *quarantineSharer) Quarantined(ctx context.Context, call *QuarantineCal
 	if !ok {
 		return QuarantineReply{}, wire.Refusef(wire.RefusedRound, "this node does not store quarantines")
 	}
+
 	if len(call.Rows) > 0 {
 		if err := host.TakeQuarantines(ctx, qs.readQuarantines(call.Rows)); err != nil {
 			return QuarantineReply{}, err
 		}
 	}
+
 	rows, sum := host.Quarantines()
 	reply := QuarantineReply{Sum: hex.EncodeToString(sum[:])}
 	if call.More || reply.Sum == call.Sum {
 		return reply, nil
 	}
+
 	for _, q := range rows {
 		reply.Rows = append(reply.Rows, toWire(q))
 	}

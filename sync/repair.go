@@ -123,6 +123,7 @@ func (w *comparison) runSlice(ctx context.Context) (bool, error) {
 		if err := w.repair(ctx); err != nil {
 			return false, err
 		}
+
 		if w.bounds[0] == math.MaxInt64 {
 			return true, nil
 		}
@@ -156,6 +157,7 @@ func (w *comparison) compareRanges(ctx context.Context, bounds *[]int64, isTopLe
 	if err != nil {
 		return err
 	}
+
 	if len(reply.Cuts) > 0 {
 		if err := checkCuts(reply.Cuts, jobs.Range{From: batch[0], To: batch[1]}, splitParts); err != nil {
 			return err
@@ -163,9 +165,11 @@ func (w *comparison) compareRanges(ctx context.Context, bounds *[]int64, isTopLe
 		*bounds = slices.Insert(slices.Clone(*bounds), 1, reply.Cuts...)
 		return nil
 	}
+
 	if n := len(reply.Digests); n == 0 || n > len(batch)-1 {
 		return fmt.Errorf("%w: %d digests for %d ranges", errInvalidResponse, n, len(batch)-1)
 	}
+
 	for i, theirs := range reply.Digests {
 		in := jobs.Range{From: batch[i], To: batch[i+1]}
 		filter, err := w.localFilter()
@@ -176,6 +180,7 @@ func (w *comparison) compareRanges(ctx context.Context, bounds *[]int64, isTopLe
 		if err != nil {
 			return err
 		}
+
 		if isTopLevel {
 			w.status.Ranges++
 			w.status.Rows += mine.Rows
@@ -185,11 +190,13 @@ func (w *comparison) compareRanges(ctx context.Context, bounds *[]int64, isTopLe
 				return err
 			}
 		}
+
 		*bounds = (*bounds)[1:]
 		if w.isAtRepairLimit() {
 			return nil
 		}
 	}
+
 	return nil
 }
 
@@ -225,6 +232,7 @@ func (w *comparison) narrowRange(ctx context.Context, in jobs.Range, mine, their
 			return nil
 		}
 	}
+
 	reply, err := w.callPeer(ctx, SummaryCall{List: &in})
 	if err != nil {
 		return err
@@ -232,6 +240,7 @@ func (w *comparison) narrowRange(ctx context.Context, in jobs.Range, mine, their
 	if len(reply.Sums) > maxListed {
 		return fmt.Errorf("%w: %d rows in one range", errInvalidResponse, len(reply.Sums))
 	}
+
 	filter, err := w.localFilter()
 	if err != nil {
 		return err
@@ -240,6 +249,7 @@ func (w *comparison) narrowRange(ctx context.Context, in jobs.Range, mine, their
 	if err != nil {
 		return err
 	}
+
 	sums := make(map[jobs.ID]uint64, len(localSums))
 	for _, s := range localSums {
 		sums[s.ID] = s.Sum
@@ -251,9 +261,11 @@ func (w *comparison) narrowRange(ctx context.Context, in jobs.Range, mine, their
 			sums[s.ID] = s.Sum
 		}
 	}
+
 	for _, id := range slices.SortedFunc(maps.Keys(sums), func(a, b jobs.ID) int { return slices.Compare(a[:], b[:]) }) {
 		w.suspects = append(w.suspects, suspect{id, in.From})
 	}
+
 	if len(w.suspects) >= maxLookupRows {
 		return w.repair(ctx)
 	}
@@ -282,6 +294,7 @@ func (w *comparison) repair(ctx context.Context) error {
 		for i := range batch {
 			ids[i] = batch[i].id
 		}
+
 		reply, err := w.callPeer(ctx, SummaryCall{IDs: ids})
 		if err != nil {
 			return err
@@ -290,6 +303,7 @@ func (w *comparison) repair(ctx context.Context) error {
 		if n == 0 || n > len(ids) {
 			return fmt.Errorf("%w: %d rows, %d requested", errInvalidResponse, n, len(ids))
 		}
+
 		filter, err := w.localFilter()
 		if err != nil {
 			return err
@@ -298,6 +312,7 @@ func (w *comparison) repair(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		var m pendingRepairs
 		for i, peerRow := range reply.Standing {
 			theirs, err := peerRow.standing(ids[i])
@@ -308,11 +323,13 @@ func (w *comparison) repair(ctx context.Context) error {
 				differed[batch[i].rangeStart] = true
 			}
 		}
+
 		if err := w.applyRepairs(ctx, &m, filter); err != nil {
 			return err
 		}
 		w.suspects = w.suspects[n:]
 	}
+
 	w.suspects = nil // if the round has reached maxRepairs, the next comparison finds the rest
 	w.status.Differed += int64(len(differed))
 	return nil
@@ -336,8 +353,10 @@ func (w *comparison) planRepair(m *pendingRepairs, id jobs.ID, mine, theirs *job
 	if !mine.Found && !theirs.Found || bothIntact && mine.Row.Job.Equal(theirs.Row.Job) {
 		return false
 	}
+
 	rp := w.rp
 	w.repairs++
+
 	damage := 0
 	for i, s := range []*jobs.Standing{mine, theirs} {
 		if s.Damaged || !s.Found {
@@ -348,6 +367,7 @@ func (w *comparison) planRepair(m *pendingRepairs, id jobs.ID, mine, theirs *job
 			rp.mon.log.Error("row damaged on the disk of a node", "job", id, "node", []string{rp.me.Node, rp.store.Reading().Peer}[i])
 		}
 	}
+
 	isRepeat := w.repairedIDs[id] || rp.differedBefore(id)
 	if isRepeat && damage == 0 {
 		rp.mon.log.Error("row differs between the nodes again, after it was repaired", "job", id)
@@ -358,6 +378,7 @@ func (w *comparison) planRepair(m *pendingRepairs, id jobs.ID, mine, theirs *job
 	if len(w.repairedIDs) < maxSuspects {
 		w.repairedIDs[id] = true
 	}
+
 	switch {
 	case mine.Damaged && theirs.Found && !theirs.Damaged:
 		m.adoptLocal = append(m.adoptLocal, theirs.Row)
@@ -366,6 +387,7 @@ func (w *comparison) planRepair(m *pendingRepairs, id jobs.ID, mine, theirs *job
 		m.adoptRemote = append(m.adoptRemote, mine.Row)
 		return true
 	}
+
 	if mine.Found {
 		m.resendLocal = append(m.resendLocal, id)
 	}
@@ -399,6 +421,7 @@ func (w *comparison) applyRepairs(ctx context.Context, m *pendingRepairs, filter
 		}
 		w.recounted[0] = true
 	}
+
 	adopted, err := w.rp.adopt(ctx, w.rows, w.boot, m.adoptLocal)
 	if err != nil {
 		return err
@@ -408,6 +431,7 @@ func (w *comparison) applyRepairs(ctx context.Context, m *pendingRepairs, filter
 		return err
 	}
 	w.status.Repaired += int64(adopted + sent)
+
 	for rest := m.adoptRemote; ; {
 		call := SummaryCall{Recount: m.recount[1] && !w.recounted[1]}
 		for size := 0; len(rest) > 0 && size < maxLookupBytes; rest = rest[1:] {
@@ -420,6 +444,7 @@ func (w *comparison) applyRepairs(ctx context.Context, m *pendingRepairs, filter
 		if !call.Recount && len(call.Adopt) == 0 && len(call.Resend) == 0 {
 			return nil
 		}
+
 		reply, err := w.callPeer(ctx, call)
 		if err != nil {
 			return err
@@ -428,6 +453,7 @@ func (w *comparison) applyRepairs(ctx context.Context, m *pendingRepairs, filter
 		if reply.Repaired < 0 || reply.Repaired > len(call.Adopt)+len(call.Resend) {
 			return fmt.Errorf("%w: %d rows repaired of %d", errInvalidResponse, reply.Repaired, len(call.Adopt)+len(call.Resend))
 		}
+
 		w.status.Repaired += int64(reply.Repaired)
 		if len(rest) == 0 {
 			return nil

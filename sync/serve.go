@@ -162,6 +162,7 @@ func (s *server) serveChanges(w http.ResponseWriter, r *http.Request) {
 		s.writeError(w, err)
 		return
 	}
+
 	if err := s.core.recordRequest(r.Context(), req); err != nil { // even when stopping, because the request confirms rows
 		s.writeError(w, err)
 		return
@@ -170,11 +171,14 @@ func (s *server) serveChanges(w http.ResponseWriter, r *http.Request) {
 		s.writeError(w, wire.Refusef(wire.RefusedStopping, "this node is stopping"))
 		return
 	}
+
 	s.follower.noticeBoot(req.Boot)
 	s.out.countRequest(1)
 	defer s.out.countRequest(-1)
+
 	a := feedResponse{s: s, w: w, rc: http.NewResponseController(w), buf: frameBuffers.Get().(*[]byte)}
 	defer frameBuffers.Put(a.buf)
+
 	w.Header().Set("Content-Type", mediaFrames)
 	if err := a.run(r.Context(), req); err != nil {
 		if r.Context().Err() != nil {
@@ -202,6 +206,7 @@ func (a *feedResponse) run(ctx context.Context, req wire.Request) error {
 	defer tick.Stop()
 	leasesDue := time.NewTimer(leaseDelay)
 	defer leasesDue.Stop()
+
 	for {
 		age := time.Since(startedAt)
 		isDue, wake := s.out.shouldReply(req, age)
@@ -213,12 +218,14 @@ func (a *feedResponse) run(ctx context.Context, req wire.Request) error {
 			}
 			return a.finish(&reply, req.Schema)
 		}
+
 		// The hello is delayed because a busy node has new rows within leaseDelay, and then sends both in one write.
 		if !a.isHelloSent && age >= leaseDelay {
 			if err := a.keepAlive(); err != nil {
 				return err
 			}
 		}
+
 		select {
 		case <-wake:
 		case <-leasesDue.C:
@@ -259,6 +266,7 @@ func (a *feedResponse) startKeepAlive() (stop func()) {
 			}
 		}
 	})
+
 	return func() {
 		if !timer.Stop() {
 			close(stopping)
@@ -358,16 +366,19 @@ func (s *server) serveFloor(w http.ResponseWriter, r *http.Request) {
 		s.writeError(w, err)
 		return
 	}
+
 	for waited := time.Duration(0); waited < proposalWait && s.store.Reading().Cursor.At < req.Head; waited += stepInterval {
 		if ctxtime.Sleep(r.Context(), stepInterval) != nil {
 			return
 		}
 	}
+
 	reply, err := s.core.AcceptFloor(r.Context(), req)
 	if err != nil {
 		s.writeError(w, err)
 		return
 	}
+
 	writeBody(w, wire.EncodeFloorReply(reply))
 }
 

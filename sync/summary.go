@@ -95,6 +95,7 @@ func (rp *repairer) Summary(ctx context.Context, call *SummaryCall) (SummaryRepl
 	case call.Age < 0 || call.Age > settledAge.Microseconds() || call.Floor < 0:
 		return SummaryReply{}, rp.mon.refuse(wire.Refusef(wire.RefusedMalformed, "invalid age %d or floor %d", call.Age, call.Floor))
 	}
+
 	filter, isOldEnough := rp.core.comparableRows(rp.now(), time.Duration(call.Age)*time.Microsecond, call.Floor)
 	if why == "" && !isOldEnough {
 		why = "this node has just started"
@@ -102,6 +103,7 @@ func (rp *repairer) Summary(ctx context.Context, call *SummaryCall) (SummaryRepl
 	if why != "" {
 		return SummaryReply{}, wire.Refusef(wire.RefusedRound, "%s", why)
 	}
+
 	reply := SummaryReply{Floor: wire.Micros(filter.Floor)}
 	err := rp.summarize(ctx, rows, call, filter, &reply)
 	return reply, err
@@ -134,6 +136,7 @@ func (rp *repairer) summarize(ctx context.Context, rows Comparer, call *SummaryC
 		rp.countCompared(*call.Ended, CompareStatus{})
 		return nil
 	}
+
 	if len(call.Resend)+len(call.Adopt) > maxRepairs {
 		return rp.mon.refuse(wire.Refusef(wire.RefusedMalformed, "too many rows to repair: %d", len(call.Resend)+len(call.Adopt)))
 	}
@@ -142,6 +145,7 @@ func (rp *repairer) summarize(ctx context.Context, rows Comparer, call *SummaryC
 			return err
 		}
 	}
+
 	adopt := make([]jobs.Row, len(call.Adopt))
 	for i, payload := range call.Adopt {
 		var err error
@@ -150,6 +154,7 @@ func (rp *repairer) summarize(ctx context.Context, rows Comparer, call *SummaryC
 			return rp.mon.refuse(wire.Refusef(wire.RefusedMalformed, "%v", err))
 		}
 	}
+
 	adopted, err := rp.adopt(ctx, rows, call.Boot, adopt)
 	if err != nil {
 		return err
@@ -172,18 +177,21 @@ func appendDigests(ctx context.Context, rows Comparer, bounds []int64, filter jo
 			}
 			d, isComplete, err = rows.Digest(ctx, in, filter, math.MaxInt)
 		}
+
 		if err != nil {
 			return err
 		}
 		if !isComplete {
 			return nil
 		}
+
 		reply.Digests = append(reply.Digests, wireDigest{d.Rows, uint32(d.Sum), uint32(d.Sum >> 32)})
 		left -= int(d.Rows)
 		if left <= 0 {
 			return nil
 		}
 	}
+
 	return nil
 }
 
@@ -193,6 +201,7 @@ func readStandings(ctx context.Context, rows Comparer, ids []jobs.ID, filter job
 	if err != nil {
 		return err
 	}
+
 	size := 0
 	for i := range found {
 		s := &found[i]
@@ -203,11 +212,13 @@ func readStandings(ctx context.Context, rows Comparer, ids []jobs.ID, filter job
 			s.Row.Ext = nil
 			out.Row = wire.AppendRowFields(nil, &s.Row)
 		}
+
 		size += cmp.Or(len(out.Row), 64)
 		if size > maxLookupBytes && i > 0 {
 			return nil
 		}
 		reply.Standing = append(reply.Standing, out)
 	}
+
 	return nil
 }

@@ -37,10 +37,12 @@ func (t *tail) add(changed []jobs.Changed) {
 			t.extraBytes = maxTailExtraBytes + 1
 		}
 	}
+
 	if t.extraBytes > maxTailExtraBytes {
 		t.clear()
 		return
 	}
+
 	if len(changed) > maxTail {
 		changed, t.rows = changed[len(changed)-maxTail:], t.rows[:0]
 	}
@@ -50,6 +52,7 @@ func (t *tail) add(changed []jobs.Changed) {
 		clear(t.rows[n:])
 		t.rows = t.rows[:n]
 	}
+
 	t.rows = append(t.rows, changed...)
 	if len(t.rows) > 0 && len(t.rows) >= maxTail {
 		t.from = t.rows[0].LSeq - 1
@@ -87,16 +90,20 @@ func (t *tail) chunk(q jobs.FeedQuery, boot jobs.ID) (jobs.Chunk, bool) {
 	if q.Cursor.At < t.from || q.Cursor.Refilling() {
 		return jobs.Chunk{}, false
 	}
+
 	first := len(t.rows)
 	for first > 0 && t.rows[first-1].LSeq > q.Cursor.At {
 		first--
 	}
+
 	limit, bytes := max(min(q.Rows, q.Bytes/tailRowBytes), 1), q.Bytes
 	c := jobs.Chunk{Boot: boot}
+
 	latest := make(map[jobs.ID]jobs.LSeq, len(t.rows)-first)
 	for i := first; i < len(t.rows); i++ {
 		latest[t.rows[i].Job.ID] = t.rows[i].LSeq
 	}
+
 	at := t.last
 	for i := first; i < len(t.rows); i++ {
 		r := &t.rows[i]
@@ -107,12 +114,14 @@ func (t *tail) chunk(q jobs.FeedQuery, boot jobs.ID) (jobs.Chunk, bool) {
 			at, c.More = c.Rows[n-1].LSeq, true
 			break
 		}
+
 		if c.Rows == nil {
 			c.Rows = make([]jobs.Row, 0, min(limit, len(t.rows)-i))
 		}
 		c.Rows = append(c.Rows, r.Row)
 		bytes -= tailRowBytes + r.ExtraBytes()
 	}
+
 	c.Next = q.Cursor.Advance(boot, t.last, at, 0)
 	c.RCov, c.HasRCov = t.results, !c.More && t.results > 0
 	return c, true

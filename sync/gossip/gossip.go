@@ -153,6 +153,7 @@ func New(cfg Config, ev Events) (*Agent, error) {
 		hints: make(chan struct{}, 1),
 		rng:   rand.New(rand.NewPCG(binary.LittleEndian.Uint64(cfg.Boot[:8]), binary.LittleEndian.Uint64(cfg.Boot[8:]))),
 	}
+
 	var err error
 	if g.meta, err = appendMeta(nil, cfg); err != nil {
 		return nil, err
@@ -162,6 +163,7 @@ func New(cfg Config, ev Events) (*Agent, error) {
 			return nil, fmt.Errorf("gossip keys: %w", err)
 		}
 	}
+
 	c := g.memberlistConfig()
 	if cfg.Transport == nil {
 		if err := g.bind(c); err != nil {
@@ -171,6 +173,7 @@ func New(cfg Config, ev Events) (*Agent, error) {
 	if g.list, err = memberlist.Create(c); err != nil {
 		return nil, fmt.Errorf("gossip on %s: %w", cfg.Bind, err)
 	}
+
 	g.advertised = g.list.LocalNode().Address()
 	g.bound = g.advertised
 	if cfg.Transport == nil {
@@ -186,6 +189,7 @@ func (g *Agent) memberlistConfig() *memberlist.Config {
 	c.Name, c.Label = g.cfg.Node, labelPrefix+g.cfg.Cluster
 	c.Transport, c.Keyring = g.cfg.Transport, g.ring
 	c.Delegate, c.Events, c.Alive, c.Conflict = d, d, d, d
+
 	c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = 200*time.Millisecond, 100*time.Millisecond, 3
 	c.AwarenessMaxMultiplier = 2
 	c.IndirectChecks = 1
@@ -193,6 +197,7 @@ func (g *Agent) memberlistConfig() *memberlist.Config {
 	c.GossipInterval, c.GossipNodes, c.RetransmitMult = 50*time.Millisecond, 3, 3
 	c.PushPullInterval = 5 * time.Second
 	c.GossipToTheDeadTime, c.DeadNodeReclaimTime = 10*time.Second, time.Second
+
 	c.TCPTimeout = time.Second // a join of an unreachable address blocks this long, and can delay Run's return as much
 	c.UDPBufferSize = 1400
 	c.EnableCompression = false
@@ -213,6 +218,7 @@ func (g *Agent) bind(c *memberlist.Config) error {
 	if at.IP != nil {
 		c.BindAddr = at.IP.String()
 	}
+
 	out := *at
 	switch {
 	case g.cfg.Advertise != "":
@@ -220,6 +226,7 @@ func (g *Agent) bind(c *memberlist.Config) error {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
 			addr = net.JoinHostPort(addr, fmt.Sprint(at.Port))
 		}
+
 		to, err := net.ResolveTCPAddr("tcp", addr)
 		if err != nil {
 			return fmt.Errorf("advertise gossip at %s: %w", g.cfg.Advertise, err)
@@ -233,6 +240,7 @@ func (g *Agent) bind(c *memberlist.Config) error {
 			return err
 		}
 	}
+
 	c.AdvertiseAddr, c.AdvertisePort = out.IP.String(), out.Port
 	return nil
 }
@@ -313,6 +321,7 @@ func (g *Agent) SetKeys(keys [][]byte) error {
 	if g.ring == nil || len(keys) == 0 {
 		return nil
 	}
+
 	g.keysMu.Lock()
 	defer g.keysMu.Unlock()
 	for _, k := range keys {
@@ -320,6 +329,7 @@ func (g *Agent) SetKeys(keys [][]byte) error {
 			return fmt.Errorf("gossip keys: %w", err)
 		}
 	}
+
 	// UseKey moves a key to the front, so the old keys end up last. Only the last key may be removed
 	// while packets are being decrypted: removing another would shift the slice of keys under the reader.
 	for _, k := range slices.Backward(keys) {
@@ -327,6 +337,7 @@ func (g *Agent) SetKeys(keys [][]byte) error {
 			return fmt.Errorf("gossip keys: %w", err)
 		}
 	}
+
 	for _, k := range slices.Backward(g.ring.GetKeys()) {
 		if slices.ContainsFunc(keys, func(keep []byte) bool { return bytes.Equal(keep, k) }) {
 			break
@@ -335,24 +346,28 @@ func (g *Agent) SetKeys(keys [][]byte) error {
 			return fmt.Errorf("gossip keys: %w", err)
 		}
 	}
+
 	return nil
 }
 
 func (g *Agent) hintLoop(ctx context.Context) {
 	pause := time.NewTimer(hintInterval)
 	defer pause.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-g.hints:
 		}
+
 		g.mu.Lock()
 		h := g.hint
 		g.mu.Unlock()
 		if g.send(wire.AppendHint(nil, h.Boot, h.Head, h.Waiting, h.FreeWorkers)) {
 			g.hintsOut.Add(1)
 		}
+
 		pause.Reset(hintInterval)
 		select {
 		case <-ctx.Done():
@@ -437,6 +452,7 @@ func (g *Agent) clearPeer(node string) {
 func (g *Agent) notifyEngine() {
 	g.notifyMu.Lock()
 	defer g.notifyMu.Unlock()
+
 	g.mu.Lock()
 	var now *Member
 	if g.peer != nil {
@@ -447,9 +463,11 @@ func (g *Agent) notifyEngine() {
 		g.everNotified = true
 	}
 	g.mu.Unlock()
+
 	if silent {
 		return
 	}
+
 	was := g.notified
 	g.notified = now
 	if was != nil && (now == nil || now.Node != was.Node) {
@@ -493,6 +511,7 @@ const (
 func (n *logLimiter) allow(key string, delay time.Duration) (missed int, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	now := time.Now()
 	if len(n.seen) >= maxLogRecords && n.seen[key] == nil {
 		maps.DeleteFunc(n.seen, func(_ string, x *logRecord) bool { return now.Sub(x.last) > logInterval })
@@ -500,6 +519,7 @@ func (n *logLimiter) allow(key string, delay time.Duration) (missed int, ok bool
 			return 0, false
 		}
 	}
+
 	if n.seen == nil {
 		n.seen = make(map[string]*logRecord)
 	}
@@ -508,6 +528,7 @@ func (n *logLimiter) allow(key string, delay time.Duration) (missed int, ok bool
 		x = new(logRecord)
 		n.seen[key] = x
 	}
+
 	if now.Sub(x.last) > logResetGap {
 		x.first = now
 	}
@@ -516,6 +537,7 @@ func (n *logLimiter) allow(key string, delay time.Duration) (missed int, ok bool
 		x.suppressed++
 		return 0, false
 	}
+
 	missed, x.suppressed, x.loggedAt = x.suppressed, 0, now
 	return missed, true
 }

@@ -16,6 +16,7 @@ import (
 func (g *Agent) joinLoop(ctx context.Context) {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -23,6 +24,7 @@ func (g *Agent) joinLoop(ctx context.Context) {
 		case <-g.join:
 		case <-pause.C:
 		}
+
 		g.joinAll(ctx)
 		pause.Reset(joinSpacing)
 		select {
@@ -54,6 +56,7 @@ func (g *Agent) joinAll(ctx context.Context) {
 		addrs = append(addrs, g.lastPeerAddr)
 	}
 	g.mu.Unlock()
+
 	var tried []string
 	var errs []error
 	for _, addr := range addrs {
@@ -61,6 +64,7 @@ func (g *Agent) joinAll(ctx context.Context) {
 		if err != nil {
 			errs = append(errs, err)
 		}
+
 		for _, ip := range ips {
 			if ctx.Err() != nil {
 				return
@@ -68,12 +72,14 @@ func (g *Agent) joinAll(ctx context.Context) {
 			if ip == g.advertised || ip == g.bound || slices.Contains(tried, ip) {
 				continue
 			}
+
 			tried = append(tried, ip)
 			if _, err := g.list.Join([]string{ip}); err != nil {
 				errs = append(errs, errors.Unwrap(err)) // strips the multierror prefix "1 error occurred"
 			}
 		}
 	}
+
 	if len(errs) == 0 || !g.isAlone() || ctx.Err() != nil {
 		return
 	}
@@ -100,12 +106,14 @@ func resolve(ctx context.Context, addr string) ([]string, error) {
 	if ip := net.ParseIP(cmp.Or(host, "0.0.0.0")); ip != nil {
 		return []string{net.JoinHostPort(ip.String(), port)}, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	hosts, err := net.DefaultResolver.LookupHost(ctx, host)
 	if err != nil {
 		return nil, fmt.Errorf("join %s: %w", addr, err)
 	}
+
 	for i, ip := range hosts {
 		hosts[i] = net.JoinHostPort(ip, port)
 	}

@@ -57,6 +57,7 @@ func ping(addr, cluster string, keys [][]byte, timeout time.Duration) (time.Dura
 	}
 	from := out.LocalAddr().(*net.UDPAddr).IP.String()
 	_ = out.Close() // nothing was sent
+
 	c := memberlist.DefaultLANConfig()
 	c.Name, c.Label = "probe", labelPrefix+cluster
 	c.BindAddr, c.BindPort, c.AdvertiseAddr, c.AdvertisePort = from, 0, from, 0
@@ -70,17 +71,20 @@ func ping(addr, cluster string, keys [][]byte, timeout time.Duration) (time.Dura
 			return 0, fmt.Errorf("gossip keys: %w", err)
 		}
 	}
+
 	list, err := memberlist.Create(c)
 	if err != nil {
 		return 0, fmt.Errorf("open a local port for the probe: %w", err)
 	}
 	defer list.Shutdown() //nolint:errcheck // the probe is over
+
 	for range probeTries {
 		begin := time.Now()
 		if _, err = list.Ping("", to); err == nil {
 			return time.Since(begin), nil
 		}
 	}
+
 	if _, silent := errors.AsType[memberlist.NoPingResponseError](err); silent {
 		err = fmt.Errorf("no answer in %s", timeout)
 	}

@@ -59,6 +59,7 @@ func EncodeRequest(q Request) url.Values {
 			v.Set(name, "1")
 		}
 	}
+
 	v.Set(paramNode, q.Node)
 	if q.Cluster != "" {
 		v.Set(paramCluster, q.Cluster)
@@ -70,6 +71,7 @@ func EncodeRequest(q Request) url.Values {
 	number(paramMemberEpoch, q.MemberEpoch)
 	flag(paramComplete, q.Complete)
 	number(paramNow, max(Micros(q.Now), 0)) // a wrong clock must not cause a rejection
+
 	if q.Cursor.Boot != (jobs.ID{}) {
 		v.Set(paramBoot, hex.EncodeToString(q.Cursor.Boot[:]))
 	}
@@ -77,6 +79,7 @@ func EncodeRequest(q Request) url.Values {
 	number(paramSeenHead, int64(q.Cursor.SeenHead))
 	number(paramBackAt, int64(q.Cursor.BackAt))
 	number(paramBackTo, int64(q.Cursor.BackTo))
+
 	if q.Ahead {
 		flag(paramPrefetch, true)
 		if q.Durable.Boot != (jobs.ID{}) {
@@ -87,6 +90,7 @@ func EncodeRequest(q Request) url.Values {
 		number(paramDurablePrefix+paramBackAt, int64(q.Durable.BackAt))
 		number(paramDurablePrefix+paramBackTo, int64(q.Durable.BackTo))
 	}
+
 	if q.AckTokenBoot != (jobs.ID{}) {
 		v.Set(paramAckTokenBoot, hex.EncodeToString(q.AckTokenBoot[:]))
 		number(paramAckToken, int64(q.AckToken))
@@ -98,6 +102,7 @@ func EncodeRequest(q Request) url.Values {
 		}
 		v.Set(paramEffects, base64.RawURLEncoding.EncodeToString(b))
 	}
+
 	number(paramParkedFrom, int64(q.ParkedFrom))
 	flag(paramUnlisted, q.Unlisted)
 	number(paramWait, max(q.Wait.Microseconds(), 0))
@@ -120,6 +125,7 @@ func DecodeRequest(v url.Values) (Request, error) {
 	q.Schema = int(p.number(paramSchema, math.MaxInt32))
 	q.MemberEpoch = p.number(paramMemberEpoch, math.MaxInt64)
 	q.Complete = p.flag(paramComplete)
+
 	now := p.number(paramNow, math.MaxInt64)
 	q.Cursor = p.cursor("")
 	if q.Ahead = p.flag(paramPrefetch); q.Ahead {
@@ -129,11 +135,13 @@ func DecodeRequest(v url.Values) (Request, error) {
 	q.Effects = p.effects(paramEffects)
 	q.ParkedFrom = jobs.LSeq(p.number(paramParkedFrom, math.MaxInt64))
 	q.Unlisted = p.flag(paramUnlisted)
+
 	wait := p.number(paramWait, math.MaxInt64)
 	rows, size := p.number(paramRows, math.MaxInt64), p.number(paramBytes, math.MaxInt64)
 	if p.err != nil {
 		return Request{}, p.err
 	}
+
 	var err error
 	if q.Now, err = FromMicros(now); err != nil {
 		return Request{}, fmt.Errorf("parameter %s: %w", paramNow, err)
@@ -144,6 +152,7 @@ func DecodeRequest(v url.Values) (Request, error) {
 	if p.err != nil {
 		return Request{}, p.err
 	}
+
 	q.Wait = time.Duration(min(wait, MaxPark.Microseconds())) * time.Microsecond
 	q.Rows, q.Bytes = MaxChunkRows, MaxChunkBytes
 	if rows > 0 {
@@ -190,6 +199,7 @@ func (p *params) effects(name string) []jobs.Effect {
 		p.fail(name, "invalid list %.40q; want at most %d rows", s, MaxEffects)
 		return nil
 	}
+
 	var list []jobs.Effect
 	for ; len(b) > 0; b = b[effectBytes:] {
 		f := jobs.Effect{ID: jobs.ID(b[:effectBytes-1]), Rank: jobs.Rank(b[effectBytes-1])}
@@ -199,6 +209,7 @@ func (p *params) effects(name string) []jobs.Effect {
 		}
 		list = append(list, f)
 	}
+
 	return list
 }
 
@@ -344,11 +355,13 @@ func DecodeFloorRequest(r io.Reader) (FloorRequest, error) {
 	if err := DecodeBody(r, &b); err != nil {
 		return FloorRequest{}, err
 	}
+
 	f := FloorRequest{
 		Identity: Identity{Node: b.Node, Cluster: b.Cluster, ProtoMin: b.ProtoMin, ProtoMax: b.ProtoMax,
 			Schema: b.Schema, MemberEpoch: b.MemberEpoch},
 		Head: jobs.LSeq(b.Head),
 	}
+
 	var err error
 	if f.Store, err = parseHexID(b.Store); err != nil {
 		return FloorRequest{}, fmt.Errorf("body: store: %w", err)
@@ -359,6 +372,7 @@ func DecodeFloorRequest(r io.Reader) (FloorRequest, error) {
 	if f.Floor, err = FromMicros(b.Floor); err != nil {
 		return FloorRequest{}, fmt.Errorf("body: floor: %w", err)
 	}
+
 	if b.Floor < 0 {
 		return FloorRequest{}, fmt.Errorf("body: floor: %d is negative", b.Floor)
 	}
@@ -368,6 +382,7 @@ func DecodeFloorRequest(r io.Reader) (FloorRequest, error) {
 	if err := f.Identity.check("store", "boot"); err != nil {
 		return FloorRequest{}, fmt.Errorf("body: %w", err)
 	}
+
 	return f, nil
 }
 

@@ -131,11 +131,13 @@ func (f *FrameReader) read() (kind byte, payload []byte, err error) {
 	if n > maxFrame {
 		return 0, nil, fmt.Errorf("%w: %d bytes, at most %d", errFrameLong, n, maxFrame)
 	}
+
 	size := headerBytes + int(n)
 	frame, err := f.readFull(size)
 	if err != nil {
 		return 0, nil, readError(err, len(frame), size)
 	}
+
 	kind, payload = frame[4], frame[headerBytes:]
 	if got, want := frameSum(frame[4:5], payload), binary.LittleEndian.Uint32(frame[5:]); got != want {
 		return 0, nil, fmt.Errorf("%w: %08x over kind %d and %d bytes, want %08x", errFrameSum, got, kind, n, want)
@@ -295,6 +297,7 @@ func DecodeHello(payload []byte) (Hello, error) {
 		}
 		return err
 	})
+
 	if err == nil {
 		err = h.Identity.check("store_id", "boot_id")
 		if err == nil && h.LiveFrom > h.Head {
@@ -304,6 +307,7 @@ func DecodeHello(payload []byte) (Hello, error) {
 			err = fmt.Errorf("hello: %w", err)
 		}
 	}
+
 	if err != nil {
 		return Hello{}, err
 	}
@@ -357,6 +361,7 @@ func DecodeHeartbeat(payload []byte) (Heartbeat, error) {
 		}
 		return err
 	})
+
 	if err != nil {
 		return Heartbeat{}, err
 	}
@@ -372,6 +377,7 @@ func appendLoad(b []byte, l *Load) []byte {
 		b = binary.LittleEndian.AppendUint64(b, l.Remaining.Lo)
 		b = binary.LittleEndian.AppendUint64(b, l.Remaining.Hi)
 	}
+
 	b = appendUint(b, helloLeased, uint64(max(l.Leased, 0)))
 	b = appendUint(b, helloFreeLanes, uint64(max(l.FreeLanes, 0)))
 	b = appendUint(b, helloWorkers, uint64(max(l.Workers, 0)))
@@ -380,6 +386,7 @@ func appendLoad(b []byte, l *Load) []byte {
 		b = binary.AppendUvarint(b, uint64(len(l.Fleet)))
 		b = append(b, l.Fleet...)
 	}
+
 	b = appendUint(b, helloRate, uint64(max(l.Rate, 0)))
 	b = appendUint(b, helloDone, uint64(max(l.Done, 0)))
 	b = appendUint(b, helloArriving, uint64(max(l.Arriving, 0)))
@@ -394,11 +401,13 @@ func appendLoad(b []byte, l *Load) []byte {
 	b = appendUint(b, helloUnsaved, l.Unsaved)
 	b = appendUint(b, helloLongestLeft, l.LongestLeft)
 	b = appendUint(b, helloJobRate, l.JobRate)
+
 	var hashes []byte
 	for _, h := range l.WorkerHashes[:min(len(l.WorkerHashes), maxWorkerHashes)] {
 		hashes = binary.LittleEndian.AppendUint32(hashes, h)
 	}
 	b = appendBytes(b, helloWorkerHashes, hashes)
+
 	b = appendBytes(b, helloHeads, encodeHeads(l.Heads))
 	b = appendFlag(b, helloSlowDisk, l.IsDiskSlow)
 	return appendFlag(b, helloFull, l.IsFull)
@@ -548,6 +557,7 @@ func DecodeEnd(payload []byte) (End, error) {
 		}
 		return err
 	})
+
 	switch {
 	case err != nil:
 		return End{}, err

@@ -65,10 +65,12 @@ func appendProgramFields(b []byte, r *jobs.Row) []byte {
 	case j.Expired:
 		b = appendUint(b, rowMark, markExpired)
 	}
+
 	w := r.Brief
 	if w == nil {
 		return b
 	}
+
 	b = appendBytes(b, rowAction, w.Action)
 	b = appendBytes(b, rowName, w.Name)
 	b = appendUint(b, rowTries, uint64(w.Retries))
@@ -83,11 +85,13 @@ func appendProgramFields(b []byte, r *jobs.Row) []byte {
 		b = appendBytes(b, rowRun, EncodeBody(&w.Run))
 	}
 	b = appendBytes(b, rowStderr, w.Stderr)
+
 	var inline []byte
 	for _, c := range r.Small {
 		inline = append(binary.AppendUvarint(inline, uint64(len(c))), c...)
 	}
 	b = appendBytes(b, rowInlineBlobs, inline)
+
 	if w.Tags != (jobs.Tags{}) || len(w.Headers) > 0 {
 		b = appendBytes(b, rowTags, EncodeBody(tagsField{w.Tags, w.Headers}))
 	}
@@ -99,6 +103,7 @@ func appendProgramFields(b []byte, r *jobs.Row) []byte {
 		val := binary.AppendVarint([]byte{byte(g.Mode)}, g.Place)
 		b = appendBytes(b, rowGroup, append(val, g.Key...))
 	}
+
 	return b
 }
 
@@ -144,10 +149,12 @@ func readProgramField(r *jobs.Row, key uint64, val []byte) (err error) {
 		r.Job.Missing, r.Job.Expired = mark == markMissing, mark == markExpired
 		return err
 	}
+
 	if r.Brief == nil {
 		r.Brief = &jobs.Brief{}
 	}
 	b := r.Brief
+
 	switch key {
 	case rowAction:
 		if len(val) > jobs.MaxActionBytes {
@@ -232,6 +239,7 @@ func checkProgramFields(r *jobs.Row) error {
 	case (b.Output > 0 || b.OutputType != "") && j.Rank != jobs.Completed:
 		return fmt.Errorf("row: output: is set, but the job is %s", stateName(j))
 	}
+
 	if err := b.Read(); err != nil {
 		return fmt.Errorf("row: action: %w", err)
 	}

@@ -91,6 +91,7 @@ func AppendRowFields(b []byte, r *jobs.Row) []byte {
 	b = appendTime(b, rowCreatedAt, j.CreatedAt)
 	b = appendTime(b, rowGCAfter, j.GCAfter)
 	b = appendUint(b, rowRank, uint64(j.Rank))
+
 	if j.Rank == jobs.Completed && !j.Purged {
 		b = appendBytes(b, rowResult, j.Result[:])
 		b = appendFlag(b, rowVerified, j.Verified)
@@ -103,6 +104,7 @@ func AppendRowFields(b []byte, r *jobs.Row) []byte {
 	}
 	b = appendFlag(b, rowPulled, j.Pulled)
 	b = appendFlag(b, rowPurged, j.Purged)
+
 	if !j.Ended() {
 		if j.Checkpoint.Done > 0 && j.Restarts == 0 {
 			b = appendUint(b, rowCkDone, j.Checkpoint.Done)
@@ -110,6 +112,7 @@ func AppendRowFields(b []byte, r *jobs.Row) []byte {
 		}
 		b = appendUint(b, rowLost, uint64(j.Lost))
 	}
+
 	b = appendUint(b, rowAttempts, uint64(j.Attempts))
 	b = appendUint(b, rowOwnEpoch, j.OwnEpoch)
 	b = appendBytes(b, rowHome, j.Home)
@@ -120,6 +123,7 @@ func AppendRowFields(b []byte, r *jobs.Row) []byte {
 	b = appendBytes(b, rowRungs, j.Rungs)
 	b = appendBytes(b, rowOwner, j.Owner)
 	b = appendUint(b, rowRestarts, uint64(j.Restarts))
+
 	if j.Restarts > 0 && j.Checkpoint.Done > 0 && !j.Ended() {
 		b = append(b, rowRestarted, byte(restartedBytes))
 		b = binary.LittleEndian.AppendUint64(b, j.Checkpoint.Done)
@@ -129,6 +133,7 @@ func AppendRowFields(b []byte, r *jobs.Row) []byte {
 	if j.Kind != "" {
 		b = appendProgramFields(b, r)
 	}
+
 	return append(b, r.Ext...)
 }
 
@@ -164,6 +169,7 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 	var r jobs.Row
 	j := &r.Job
 	var restarted jobs.Progress
+
 	seen, err := eachField("row", rowNames, payload, func(key uint64, val, raw []byte) (err error) {
 		switch key {
 		case rowID:
@@ -240,6 +246,7 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 		}
 		return err
 	})
+
 	if err == nil {
 		err = checkRow(j, seen)
 	}
@@ -255,6 +262,7 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 	if err != nil {
 		return jobs.Row{}, err
 	}
+
 	return r, nil
 }
 
@@ -348,6 +356,7 @@ func applyRestartedCheckpoint(j *jobs.Job, p jobs.Progress, seen uint64) error {
 	case has && (p.Done < 2 || p.Done >= j.Iterations):
 		return fmt.Errorf("row: restarted: %d is not from 2 to below the iterations, %d", p.Done, j.Iterations)
 	}
+
 	j.Checkpoint = p
 	return nil
 }
