@@ -37,27 +37,32 @@ func (s *blobServer) putContent(w http.ResponseWriter, r *http.Request) error {
 	if err := s.gate.AcceptsUpload(r); err != nil {
 		return err
 	}
+
 	p := params{r: r}
 	sum := p.blobHash()
 	if err := p.problems.err(); err != nil {
 		return err
 	}
+
 	b, err := s.transport.openBody(w, r, s.maxInput)
 	if err != nil {
 		return explainInputLimit(err, s.maxInput)
 	}
 	defer b.Close()
+
 	held, err := s.tasks.Receive(r.Context(), b)
 	if err != nil {
 		return explainInputLimit(err, s.maxInput)
 	}
 	defer held.Release()
+
 	if got := held.Content(); got.Sum != sum {
 		return jobs.Invalid("body", "data", "value_error.const", "SHA-512 mismatch: the body (%d bytes) hashes to %s..., but the path has %s...; send the file with curl -T or --data-binary (-d and -F change the bytes)", got.Size, got.Sum.String()[:16], sum.String()[:16])
 	}
 	if err := s.gate.Recheck(r); err != nil {
 		return err
 	}
+
 	if err := s.tasks.Keep(r.Context(), held); err != nil {
 		return err
 	}
@@ -72,6 +77,7 @@ func (s *blobServer) hasContent(w http.ResponseWriter, r *http.Request) error {
 	if err := p.problems.err(); err != nil {
 		return err
 	}
+
 	held, err := s.tasks.Hold(r.Context(), sum)
 	if jobs.CodeOf(err) == jobs.CodeNotUploaded {
 		return jobs.Errorf(jobs.CodeNotFound, "%v", err)
@@ -80,9 +86,11 @@ func (s *blobServer) hasContent(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer held.Release()
+
 	if err := s.tasks.Keep(r.Context(), held); err != nil {
 		return err
 	}
+
 	w.Header().Set("Content-Length", strconv.FormatInt(held.Content().Size, 10))
 	w.WriteHeader(http.StatusOK)
 	return nil
@@ -98,6 +106,7 @@ func pinFiles(ctx context.Context, tasks Tasks, o *submission) error {
 		if err != nil {
 			return jobs.Invalid("body", "files", "value_error.str", "the sha512 of file %q is %q, not 128 hexadecimal digits", jobs.Clip(f.Path), jobs.Clip(f.SHA512))
 		}
+
 		held, err := tasks.Hold(ctx, sum)
 		if err != nil {
 			if jobs.CodeOf(err) == jobs.CodeNotUploaded {
@@ -107,6 +116,7 @@ func pinFiles(ctx context.Context, tasks Tasks, o *submission) error {
 		}
 		o.Files = append(o.Files, jobs.OrderFile{Path: f.Path, Executable: f.Executable, Upload: held})
 	}
+
 	return nil
 }
 

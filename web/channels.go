@@ -92,6 +92,7 @@ func (req *publishRequest) check() error {
 	if err := validateStruct("body", req); err != nil {
 		return err
 	}
+
 	for i := range req.Messages {
 		m := &req.Messages[i]
 		if err := validateStruct("body", m); err != nil {
@@ -106,6 +107,7 @@ func (req *publishRequest) check() error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -121,6 +123,7 @@ func (s *channelServer) publish(w http.ResponseWriter, r *http.Request) error {
 	if err := checkChannelName("path", "name", name); err != nil {
 		return err
 	}
+
 	var req publishRequest
 	if err := s.transport.decode(w, r, maxPublishBody, &req); err != nil {
 		return err
@@ -131,12 +134,14 @@ func (s *channelServer) publish(w http.ResponseWriter, r *http.Request) error {
 	if err := s.gate.Recheck(r); err != nil {
 		return err
 	}
+
 	now := time.Now().UnixMicro()
 	for i := range req.Messages {
 		if req.Messages[i].At == 0 {
 			req.Messages[i].At = now
 		}
 	}
+
 	if err := s.storeMessages(r.Context(), name, req.Messages); err != nil {
 		return err
 	}
@@ -165,6 +170,7 @@ func (s *channelServer) forward(ctx context.Context, messages forwardedMessages)
 	if s.pair == nil || !s.pair.Paired() {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forwardTimeout)
 	defer cancel()
 	select {
@@ -173,6 +179,7 @@ func (s *channelServer) forward(ctx context.Context, messages forwardedMessages)
 	case <-ctx.Done():
 		return
 	}
+
 	arg, err := encode(messages)
 	if err != nil {
 		return
@@ -256,9 +263,11 @@ func (s *channelServer) read(ctx context.Context, req channelRequest) (channelRe
 	if req.after == nil {
 		return channelReply{channel.Page{Cursor: s.store.Start(key)}}, nil
 	}
+
 	q := channel.Query{Key: key, After: *req.after, Address: req.address}
 	page := s.store.Read(q, freePageBytes)
 	isEmpty := len(page.Payloads) == 0 && page.NextSize == 0
+
 	if isEmpty && req.wait > 0 && !s.gate.Stopping() {
 		q.After = page.Cursor
 		var err error
@@ -272,9 +281,11 @@ func (s *channelServer) read(ctx context.Context, req channelRequest) (channelRe
 			return channelReply{}, err
 		}
 	}
+
 	if page.NextSize == 0 {
 		return channelReply{page}, nil
 	}
+
 	// A full page is read only once its memory is reserved, because it keeps evicted messages alive.
 	size := max(page.NextSize, channelPageBytes)
 	if err := reserve(ctx, size, 2); err != nil { // the payloads, and their copy in the response

@@ -50,6 +50,7 @@ func (q *fleetCommand) read(p *params) error {
 		p.problems.add(errMissing("query", "do", "drain, terminate, pause, resume or rollout"))
 		return nil
 	}
+
 	q.instance, given = p.get("instance")
 	switch q.do {
 	case api.FleetDrain, api.FleetTerminate:
@@ -66,6 +67,7 @@ func (q *fleetCommand) read(p *params) error {
 	if len(q.instance) > maxInstanceIDBytes {
 		p.problems.add(jobs.Invalid("query", "instance", "value_error.any_str.max_length", "is longer than %d bytes", maxInstanceIDBytes))
 	}
+
 	if q.do == api.FleetRollout {
 		q.registration = p.registration()
 		q.caller, _ = p.get("caller")
@@ -73,6 +75,7 @@ func (q *fleetCommand) read(p *params) error {
 	if len(q.caller) > maxCallerBytes {
 		p.problems.add(jobs.Invalid("query", "caller", "value_error.any_str.max_length", "is longer than %d bytes", maxCallerBytes))
 	}
+
 	return nil
 }
 

@@ -46,18 +46,21 @@ func (s *binaryServer) serveBinary(w http.ResponseWriter, r *http.Request) error
 	if arch != "amd64" && arch != "arm64" {
 		return jobs.Errorf(jobs.CodeNoRoute, "%s: no such binary; use amd64 or arm64", jobs.Clip(r.URL.Path))
 	}
+
 	if n := s.downloads.Add(1); n > maxBinaryDownloads && r.Method != http.MethodHead {
 		s.downloads.Add(-1)
 		s.metrics.CountBinaryRequest(arch, http.StatusServiceUnavailable)
 		return jobs.Errorf(jobs.CodeBusy, "%d downloads of the binary are in progress, which is the limit", maxBinaryDownloads).Retry(binaryRetryAfter)
 	}
 	defer s.downloads.Add(-1)
+
 	p, err := s.programs.Program(arch)
 	if err != nil {
 		response, _ := problemOf(err)
 		s.metrics.CountBinaryRequest(arch, response.Status)
 		return err
 	}
+
 	h := w.Header()
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Content-Disposition", `attachment; filename="workmanager-linux-`+arch+`"`)
@@ -67,6 +70,7 @@ func (s *binaryServer) serveBinary(w http.ResponseWriter, r *http.Request) error
 	if !isSingleRange(r.Header.Values("Range"), p.Size) {
 		r.Header.Del("Range") // servers may ignore Range
 	}
+
 	out := &deadlineWriter{ResponseWriter: w, rc: responseController(w)}
 	http.ServeContent(out, r, "", time.Time{}, io.NewSectionReader(p, 0, p.Size))
 	s.metrics.CountBinaryRequest(arch, out.status)
@@ -85,14 +89,17 @@ func isSingleRange(given []string, size int64) bool {
 	if !ok || !two || strings.Contains(spec, ",") {
 		return false
 	}
+
 	if first == "" {
 		n, err := strconv.ParseInt(last, 10, 64)
 		return err == nil && n > 0
 	}
+
 	from, err := strconv.ParseInt(first, 10, 64)
 	if err != nil || from < 0 || from >= size {
 		return false
 	}
+
 	if last == "" {
 		return true
 	}

@@ -82,6 +82,7 @@ func (s *hashServer) serveReports(w http.ResponseWriter, r *http.Request) error 
 	if err != nil {
 		return err
 	}
+
 	var req reportRequest
 	var ok bool
 	if req.Worker, req.batch, ok = wire.ReadReportRequest(text); !ok {
@@ -93,6 +94,7 @@ func (s *hashServer) serveReports(w http.ResponseWriter, r *http.Request) error 
 	if err := validateStruct("body", &req.ReportRequest); err != nil {
 		return err
 	}
+
 	resp, err := callWithAllowance(s.transport, w, r, s.report, req)
 	if err != nil {
 		return err
@@ -115,10 +117,12 @@ func (s *hashServer) report(ctx context.Context, req reportRequest) (reportReply
 	if err != nil {
 		return reportReply{}, err
 	}
+
 	batch, err := req.reports()
 	if err != nil {
 		return reportReply{}, err
 	}
+
 	var out reportReply
 	out.Nodes, _ = s.nodes()
 	out.verdicts = make([]jobs.Verdict, len(batch))
@@ -132,6 +136,7 @@ func (s *hashServer) report(ctx context.Context, req reportRequest) (reportReply
 	if n := len(batch) - len(allowed); n > 0 {
 		s.log.Warn("worker reported on jobs it never leased", "worker", who.Key(), "reports", n)
 	}
+
 	verdicts, err := s.leaser.Report(ctx, who, allowed)
 	if err != nil {
 		return reportReply{}, err
@@ -139,6 +144,7 @@ func (s *hashServer) report(ctx context.Context, req reportRequest) (reportReply
 	for i, v := range verdicts {
 		out.verdicts[indexes[i]] = v
 	}
+
 	out.Orders = s.workerCommands(who)
 	return out, nil
 }
@@ -210,6 +216,7 @@ func workerOf(w *api.Worker) (jobs.Worker, error) {
 			}
 		}
 	}
+
 	return jobs.Worker{
 		Name: w.Name, Instance: w.Instance, Cores: w.Cores, Lanes: w.Lanes, Rate: w.Rate, Kernel: w.Kernel, Version: w.Version,
 	}, wrong.err()
@@ -221,6 +228,7 @@ func (q *reportRequest) reports() ([]jobs.Report, error) {
 	if batch == nil {
 		batch = make([]jobs.Report, len(q.Reports))
 	}
+
 	var wrong problems
 	for i := range batch {
 		var err error
@@ -235,6 +243,7 @@ func (q *reportRequest) reports() ([]jobs.Report, error) {
 			p.Loc = []string{p.Loc[0], "reports." + strconv.Itoa(i) + "." + p.Loc[1]}
 		}
 	}
+
 	return batch, wrong.err()
 }
 
@@ -254,11 +263,13 @@ func reportOf(r *api.Report) (out jobs.Report, err error) {
 	if out.V1, err = jobs.ParseValue(r.V1); err != nil {
 		return out, jobs.Invalid("body", "v1", "value_error.hex", "is not 128 hexadecimal digits")
 	}
+
 	kind := slices.Index(reportKinds, r.Kind)
 	if kind < 0 {
 		return out, jobs.Invalid("body", "kind", "value_error.const", "%q is not one of %s", jobs.Clip(r.Kind), strings.Join(reportKinds, ", "))
 	}
 	out.Kind = jobs.ReportKind(kind)
+
 	if r.Value != "" || r.Done > 0 && out.Kind != jobs.ReportFailure {
 		if out.Progress.Value, err = jobs.ParseValue(r.Value); err != nil {
 			return out, jobs.Invalid("body", "value", "value_error.hex", "is not 128 hexadecimal digits")
@@ -267,6 +278,7 @@ func reportOf(r *api.Report) (out jobs.Report, err error) {
 	if err := out.Rungs.UnmarshalText([]byte(r.Rungs)); err != nil {
 		return out, jobs.Invalid("body", "rungs", "value_error.base64", "%v", err)
 	}
+
 	return out, nil
 }
 

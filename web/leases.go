@@ -154,6 +154,7 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	if jobs.Enrolled(r.Context()) {
 		q.Unconfined = p.unconfinedReason()
 	}
+
 	var kinds []string
 	if r.Pattern != leaseAnyRoute {
 		kinds = p.pathKinds()
@@ -166,6 +167,7 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	} else {
 		q.Kinds = kinds
 	}
+
 	lookup := p.nameLookup() // before the view changes
 	// A client leases only its own jobs, even with Config.Shared: other clients' arguments must not
 	// reach the client's programs. The exception is a kind that its token serves.
@@ -175,24 +177,29 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 		}
 		r = r.WithContext(jobs.WithView(r.Context(), q.Owner))
 	}
+
 	// In the parameter "as", a fleet worker names the client on whose behalf its handler program runs. The node needs
 	// this because a newer version of the program may be registered for another client.
 	if client, _ := p.get("as"); client != "" && jobs.IsFleetWorker(r.Context()) {
 		r = r.WithContext(jobs.WithView(r.Context(), client))
 	}
+
 	if err := p.problems.err(); err != nil {
 		return err
 	}
 	if s.gate.Stopping() {
 		return errStopping()
 	}
+
 	if q.Max > 0 {
 		return s.leaseBatch(w, r, q, lookup)
 	}
+
 	l, err := pollLeases(s.gate, r, q, s.tasks.Lease, func(l *jobs.TaskLease) bool { return l != nil })
 	if l == nil {
 		return s.replyNoJob(w, err)
 	}
+
 	delivered := false
 	defer func() { // also runs on panic
 		if !delivered {
@@ -202,6 +209,7 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	f, err := s.tasks.Input(r.Context(), l.Job.ID)
 	if jobs.CodeOf(err) == jobs.CodeNotCompleted { // just cancelled, or completed by a previous worker's late report
 		delivered = true // the job has ended, so there is no lease to release
@@ -211,9 +219,11 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
+
 	if err := s.transport.reserveDownload(w, r, f.Size); err != nil {
 		return err
 	}
+
 	h := w.Header()
 	h.Set(api.HeaderJob, l.Job.ID.String())
 	h.Set(api.HeaderLease, l.Ticket)
@@ -221,6 +231,7 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	h.Set(api.HeaderAttempt, strconv.Itoa(l.Task.Attempt))
 	h.Set(api.HeaderRunAttempt, strconv.Itoa(l.Task.RunAttempt()))
 	h.Set(api.HeaderRetriesLeft, strconv.Itoa(l.Task.RetriesLeft()))
+
 	group, label := groupAndLabel(r.Context(), l)
 	textBytes := setTextHeader(h, api.HeaderName, l.Task.Name)
 	textBytes += setTextHeader(h, api.HeaderGroup, group)
@@ -231,6 +242,7 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	if err := setArgsHeader(h, l.Task.Action, min(maxArgsHeader, maxTextHeaders-textBytes)); err != nil {
 		return err
 	}
+
 	delivered = sendFile(w, r, &f)
 	return nil
 }
@@ -403,6 +415,7 @@ func (s *leaseServer) completeTask(w http.ResponseWriter, r *http.Request) error
 	if err != nil {
 		return err
 	}
+
 	refuse := func(err error) error {
 		return s.tasks.RefuseOutput(r.Context(), r.PathValue("ticket"), r.ContentLength, explainInputLimit(err, s.maxInput))
 	}
@@ -411,11 +424,13 @@ func (s *leaseServer) completeTask(w http.ResponseWriter, r *http.Request) error
 		return refuse(err)
 	}
 	defer b.Close()
+
 	blob, err := s.tasks.ReceiveOutput(r.Context(), r.PathValue("ticket"), b)
 	if err != nil {
 		return refuse(err)
 	}
 	defer blob.Release()
+
 	if err := s.gate.Recheck(r); err != nil {
 		return err
 	}
@@ -480,6 +495,7 @@ func (s *leaseServer) renewTask(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	done := -1.0 // unknown
 	if len(bytes.TrimSpace(text)) > 0 {
 		var req api.Renewal
@@ -494,10 +510,12 @@ func (s *leaseServer) renewTask(w http.ResponseWriter, r *http.Request) error {
 	if err := p.problems.err(); err != nil {
 		return err
 	}
+
 	l, err := s.tasks.Renew(r.Context(), r.PathValue("ticket"), ttl, done)
 	if err != nil {
 		return err
 	}
+
 	w.Header().Set(api.HeaderLeaseSeconds, formatSeconds(l.Task.Period))
 	job := leasedJob(&l)
 	return s.transport.reply(w, r, &job)
@@ -512,6 +530,7 @@ func (s *leaseServer) endTask(w http.ResponseWriter, r *http.Request) error {
 	if final && back {
 		p.problems.add(jobs.Invalid("query", "final", "value_error.const", "releasing a lease is not a failure; give final or back, not both"))
 	}
+
 	report := jobs.TaskReport{Ticket: r.PathValue("ticket"), Back: back, Final: final}
 	if delay, given := p.get("retry_after"); given {
 		p.problems.add(setRetryAfter(&report, "query", delay))
@@ -519,6 +538,7 @@ func (s *leaseServer) endTask(w http.ResponseWriter, r *http.Request) error {
 	if err := p.problems.err(); err != nil {
 		return err
 	}
+
 	timings, usages, err := readMeasurements(r)
 	if err != nil {
 		return err
@@ -531,11 +551,13 @@ func (s *leaseServer) endTask(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	report.Unstarted = unstarted.At(0)
 	report.Stderr, report.Timing, report.Usage = tail, timings.At(0), usages.At(0)
 	if report.Error = reason; !back && strings.TrimSpace(reason) == "" {
 		report.Error = lastLine(tail)
 	}
+
 	out, err := s.reportTask(r.Context(), report)
 	return s.replyTask(w, r, out, err)
 }
@@ -558,11 +580,13 @@ func (s *leaseServer) readStderr(w http.ResponseWriter, r *http.Request) ([]byte
 	if err := upload.CheckEncoding(r); err != nil {
 		return nil, err
 	}
+
 	b, err := s.transport.openBody(w, r, max(s.maxInput, jobs.MaxStderrBytes)) // a low maxInput must not block the report
 	if err != nil {
 		return nil, explainInputLimit(err, s.maxInput)
 	}
 	defer b.Close()
+
 	var tail []byte
 	buf := make([]byte, 16<<10)
 	for {

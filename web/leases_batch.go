@@ -24,6 +24,7 @@ func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.
 	if len(leases) == 0 {
 		return s.replyNoJob(w, err)
 	}
+
 	delivered := false
 	defer func() { // also runs on panic
 		if !delivered {
@@ -33,6 +34,7 @@ func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.
 	if err != nil {
 		return err
 	}
+
 	n, err := reserveLeases(s.transport.allowanceOf(w, r), leases)
 	if err != nil {
 		return err
@@ -42,6 +44,7 @@ func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.
 		clear(leases[n:])
 		leases = leases[:n]
 	}
+
 	batch := api.LeaseBatch{Jobs: make([]api.BatchJob, len(leases)), Limited: s.isLimited(r.Context(), &q, leases)}
 	for i := range leases {
 		batch.Jobs[i] = s.batchJob(r.Context(), &leases[i])
@@ -51,15 +54,18 @@ func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.
 	if err != nil {
 		return err
 	}
+
 	if r.Context().Err() != nil {
 		return nil
 	}
+
 	for i := range leases {
 		leases[i].Task = jobs.Task{} // only the tickets are needed while the worker reads
 	}
 	if err := s.transport.reserveResponse(w, r, body); err != nil {
 		return err
 	}
+
 	h := w.Header()
 	h["Content-Type"], h["Cache-Control"] = headerJSON, headerNoStore
 	h.Set("Content-Length", strconv.Itoa(len(body)))
@@ -102,6 +108,7 @@ func (s *leaseServer) lookUpNames(ctx context.Context, lookup nameLookup, batch 
 	if lookup.kind == "" {
 		return
 	}
+
 	names := make([]string, len(batch.Jobs))
 	for i := range batch.Jobs {
 		names[i], _, _ = strings.Cut(batch.Jobs[i].Name, " ")
@@ -111,6 +118,7 @@ func (s *leaseServer) lookUpNames(ctx context.Context, lookup nameLookup, batch 
 		s.log.Debug("cannot look up the names of leased jobs", "err", err)
 		return
 	}
+
 	batch.Lookup = lookup.kind
 	for i := range found {
 		batch.Jobs[i].Found = found[i]
@@ -175,6 +183,7 @@ func (s *leaseServer) leasedInput(w http.ResponseWriter, r *http.Request) error 
 	if err != nil {
 		return err
 	}
+
 	ctx := r.Context()
 	if jobs.Serves(ctx, l.Job.Kind) { // the job may be another client's
 		ctx = jobs.WithView(ctx, "")
@@ -186,6 +195,7 @@ func (s *leaseServer) leasedInput(w http.ResponseWriter, r *http.Request) error 
 	if err != nil {
 		return err
 	}
+
 	defer f.Body.Close() //nolint:errcheck // read-only
 	return s.transport.serveFile(w, r, &f)
 }
@@ -204,10 +214,12 @@ func (s *leaseServer) renewBatch(w http.ResponseWriter, r *http.Request) error {
 	if p.problems.add(validateStruct("body", &req)); p.problems.err() != nil {
 		return p.problems.err()
 	}
+
 	refused, shortest, err := s.tasks.RenewBatch(r.Context(), req.Leases, ttl)
 	if err != nil {
 		return err
 	}
+
 	if shortest > 0 {
 		w.Header().Set(api.HeaderLeaseSeconds, formatSeconds(shortest))
 	}

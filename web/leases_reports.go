@@ -29,10 +29,12 @@ func (s *leaseServer) leaseJob(w http.ResponseWriter, r *http.Request) error {
 	if err := p.problems.err(); err != nil {
 		return err
 	}
+
 	out, err := s.tasks.LeaseJob(r.Context(), id, worker, ttl)
 	if err != nil {
 		return err
 	}
+
 	if out.Ticket != "" {
 		w.Header().Set(api.HeaderLease, out.Ticket)
 	}
@@ -48,6 +50,7 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 	if err := checkLinesBody(r); err != nil {
 		return err
 	}
+
 	timings, usages, err := readMeasurements(r)
 	if err != nil {
 		return err
@@ -56,6 +59,7 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 	if err != nil {
 		return err
 	}
+
 	body, err := s.transport.readBody(w, r, maxReportsBytes)
 	if err != nil {
 		return err
@@ -66,6 +70,7 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 			return err
 		}
 	}
+
 	var parsed []reportLine
 	defer func() {
 		for _, t := range parsed {
@@ -74,6 +79,7 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 			}
 		}
 	}()
+
 	var line int64
 	for text := range bytes.Lines(body) {
 		line++
@@ -84,12 +90,14 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 		if len(parsed) == maxReports {
 			return upload.TooLarge("there are more than %d lines, which is the limit; send the rest in another request", maxReports)
 		}
+
 		l := reportLine{line: line}
 		l.err = s.readReport(r, text, &l)
 		l.Timing, l.Usage = timings.At(len(parsed)), usages.At(len(parsed))
 		l.Unstarted = unstarted.At(len(parsed))
 		parsed = append(parsed, l)
 	}
+
 	s.adoptFiles(r.Context(), parsed)
 	var reports []jobs.TaskReport
 	for _, l := range parsed {
@@ -97,6 +105,7 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 			reports = append(reports, l.TaskReport)
 		}
 	}
+
 	if err := s.gate.Recheck(r); err != nil { // the credentials may have been revoked during the upload
 		return err
 	}
@@ -106,6 +115,7 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 			return err
 		}
 	}
+
 	w.Header()["Content-Type"] = headerNDJSON
 	var out []byte
 	for _, l := range parsed {
@@ -125,6 +135,7 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 		}
 		done = done[1:]
 	}
+
 	if err := s.transport.reserveResponse(w, r, out); err != nil {
 		return err
 	}
@@ -165,6 +176,7 @@ func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) er
 		return explainLine(line, err)
 	}
 	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr, Start: in.Start}
+
 	fields := 0
 	for _, isSet := range []bool{in.Output != nil, in.File != "", in.Delivered != nil, in.Back, in.Error != "", in.Start} {
 		if isSet {
@@ -174,6 +186,7 @@ func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) er
 	if fields != 1 {
 		return jobs.Invalid("body", "output", "value_error.missing", "a report needs exactly one of output (may be empty), error, back or start")
 	}
+
 	if in.RetryAfter != "" {
 		if !in.Back && in.Error == "" {
 			return jobs.Invalid("body", "retry_after", "value_error.extra", `only error and back take a delay; example: {"error":"busy","retry_after":"60s"}`)
@@ -182,6 +195,7 @@ func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) er
 			return err
 		}
 	}
+
 	var err error
 	if in.Delivered != nil {
 		t.Output, err = deliveredOf(in.Delivered)

@@ -26,6 +26,7 @@ func checkItems(name string, text []byte, v any) error {
 	if len(text) <= admission.FreeBytes/8 { // a text this short has at most 700 items, which are cheap to decode
 		return nil
 	}
+
 	type container struct {
 		name   []byte
 		commas int
@@ -33,6 +34,7 @@ func checkItems(name string, text []byte, v any) error {
 	limits := itemLimitsOf(reflect.TypeOf(v))
 	open := make([]container, 0, 8)
 	lastString := []byte(name)
+
 	for i := 0; i < len(text); i++ {
 		switch text[i] {
 		case '"':
@@ -61,6 +63,7 @@ func checkItems(name string, text []byte, v any) error {
 			open = open[:len(open)-1]
 		}
 	}
+
 	return nil
 }
 
@@ -103,6 +106,7 @@ func addItemLimits(limits map[string]int, t reflect.Type) {
 	if t.Kind() != reflect.Struct {
 		return
 	}
+
 	for f := range t.Fields() {
 		if !f.IsExported() {
 			continue
@@ -112,6 +116,7 @@ func addItemLimits(limits map[string]int, t reflect.Type) {
 			limits[name] = math.MaxInt // no limit: decoded bytes take less memory than their JSON text
 			continue
 		}
+
 		rule, _, _ := strings.Cut(f.Tag.Get("validate"), ",")
 		if limit, err := strconv.Atoi(strings.TrimPrefix(rule, "max=")); err == nil && f.Type.Kind() == reflect.Slice {
 			limits[name] = limit

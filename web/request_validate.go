@@ -86,10 +86,12 @@ func decodeField(in, name string, raw []byte, v any) error {
 	if err := checkItems(name, raw, v); err != nil {
 		return err
 	}
+
 	err := decodeWithWholeNumbers(raw, func(text []byte) error { return json.Unmarshal(text, v) })
 	if err == nil {
 		return nil
 	}
+
 	if te, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		kind, want := describeType(te.Type)
 		got := te.Value

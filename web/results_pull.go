@@ -73,17 +73,21 @@ func (s *resultServer) pull(w http.ResponseWriter, r *http.Request) error {
 func writePullResults(w http.ResponseWriter, r *http.Request, memory *admission.Allowance, found []jobs.Result) bool {
 	memory.Resize(chunkBytes + int64(cap(found))*pulledItemBytes)
 	memory.WatchResponse(responseController(w))
+
 	h := w.Header()
 	h["Content-Type"] = headerJSON
 	h["Cache-Control"] = headerNoStore
+
 	out := newChunkWriter(w)
 	defer out.release()
+
 	if len(found) == 0 {
 		out.buf = append(out.buf, "[]"...)
 	}
 	for i := range found {
 		out.buf = append(out.buf, "[,"[min(i, 1)])
 		out.buf = appendPullResult(out.buf, &found[i])
+
 		// All items have the same length, so the first one gives the length of the response. Content-Length lets a
 		// client detect truncation.
 		if i == 0 {
@@ -96,6 +100,7 @@ func writePullResults(w http.ResponseWriter, r *http.Request, memory *admission.
 	if len(found) > 0 {
 		out.buf = append(out.buf, ']')
 	}
+
 	if r.Context().Err() != nil || !out.flush() {
 		return false
 	}

@@ -100,6 +100,7 @@ func (s *cronServer) put(w http.ResponseWriter, r *http.Request, owner string) e
 	if err := s.checkOwner(ctx, owner); err != nil {
 		return err
 	}
+
 	text, err := s.transport.readBody(w, r, maxScheduleBody)
 	if err != nil {
 		return err
@@ -108,11 +109,13 @@ func (s *cronServer) put(w http.ResponseWriter, r *http.Request, owner string) e
 	if err != nil {
 		return err
 	}
+
 	status, d, err := s.scheduler.Set(ctx, owner, name, spec)
 	s.gate.Audit.JobAction(ctx, "schedule", scheduleTarget(owner, name), spec.Kind, err)
 	if err != nil {
 		return err
 	}
+
 	setDurability(w.Header(), d)
 	schedule := scheduleOf(&status)
 	schedule.Warnings = cron.Warnings(spec.Cron, spec.Zone)
@@ -126,6 +129,7 @@ func (s *cronServer) run(w http.ResponseWriter, r *http.Request, owner string) e
 	if s.gate.Stopping() {
 		return errStopping()
 	}
+
 	p := params{r: r}
 	key := p.key()
 	if p.hasBody() {
@@ -134,6 +138,7 @@ func (s *cronServer) run(w http.ResponseWriter, r *http.Request, owner string) e
 	if err := p.problems.err(); err != nil {
 		return err
 	}
+
 	ctx, name := r.Context(), r.PathValue("name")
 	out, err := s.scheduler.Run(ctx, owner, name, key)
 	err = s.explainMissing(err, owner)
@@ -141,6 +146,7 @@ func (s *cronServer) run(w http.ResponseWriter, r *http.Request, owner string) e
 	if err != nil {
 		return err
 	}
+
 	setDurability(w.Header(), out.Durability)
 	w.Header().Set("Location", "/v1/jobs/"+out.Job.ID.String())
 	return s.transport.reply(w, r, scheduleRunReply{Job: jobAfterWrite(ctx, s.reader, out), existed: out.Existed})
@@ -214,6 +220,7 @@ func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
 		return cron.Spec{}, err
 	}
 	maps.DeleteFunc(body, func(_ string, raw json.RawMessage) bool { return string(raw) == "null" })
+
 	var wrong problems
 	if body["cron"] == nil {
 		wrong.add(jobs.Invalid("body", "cron", "value_error.missing", `is required; example: "30 2 * * *"`))
@@ -221,6 +228,7 @@ func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
 	if body["kind"] == nil {
 		wrong.add(jobs.Invalid("body", "kind", "value_error.missing", "is required; example: report"))
 	}
+
 	spec := cron.Spec{CatchUp: cron.DefaultCatchUp}
 	var job submission
 	job.Retries = jobs.DefaultRetries
@@ -246,12 +254,15 @@ func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
 			names := sortAsReleased(append(optionNames(inSchedule, programJob), "data"), "kind", "data", "args", "label")
 			err = jobs.Invalid("body", jobs.Clip(name), "value_error.extra", "no such field; a schedule has cron, zone, catch_up, overlap, %s", joinWithAnd(names))
 		}
+
 		if err != nil && !wrong.add(err) {
 			return spec, err
 		}
 	}
+
 	o := &job.Order
 	wrong.add(checkScheduleArgs(o.Action.Args))
+
 	spec.Cron = strings.Join(strings.Fields(spec.Cron), " ")
 	spec.Zone = cmp.Or(spec.Zone, "UTC")
 	spec.Kind = o.Action.Kind
@@ -301,12 +312,14 @@ func scheduleOf(s *cron.Status) api.Schedule {
 			Kind: s.Kind, Data: s.Input, Label: s.Label, Priority: s.Priority, Retries: &s.Retries, Timeout: s.Timeout.Seconds(),
 		},
 	}
+
 	for _, arg := range s.Args {
 		out.Args = append(out.Args, string(arg))
 	}
 	if s.MaxBackoff > 0 {
 		out.MaxBackoff = shortDuration(s.MaxBackoff)
 	}
+
 	out.Last = slotOf(s.Last)
 	if s.LastEnded != s.Last {
 		out.LastEnded = slotOf(s.LastEnded)
@@ -319,11 +332,13 @@ func slotOf(j *cron.SlotJob) *api.ScheduleSlot {
 	if j == nil {
 		return nil
 	}
+
 	job := wire.JobOf(j.View)
 	slot := &api.ScheduleSlot{Slot: j.Slot, Job: job.ID, Outcome: string(j.State()), At: j.CreatedAt.UTC(), Error: job.Error}
 	if j.Ended() {
 		slot.At = j.DoneAt.UTC()
 	}
+
 	switch {
 	case j.IsReplaced():
 		slot.Outcome = "replaced"

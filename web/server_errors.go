@@ -80,10 +80,12 @@ func problemOf(err error) (api.Problem, time.Duration) {
 		k = statuses[jobs.CodeInternal]
 		e = &jobs.Error{Code: jobs.CodeInternal, Msg: internalDetail}
 	}
+
 	p := api.Problem{Type: api.ProblemType + string(e.Code), Title: k.title, Status: k.status, Detail: e.Msg, Code: string(e.Code)}
 	for _, x := range e.Problems {
 		p.Errors = append(p.Errors, api.FieldError{Loc: x.Loc, Msg: x.Msg, Type: x.Type})
 	}
+
 	retry := e.RetryAfter
 	if retry == 0 {
 		retry = k.retry
@@ -98,6 +100,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if h.Get(api.HeaderJob) == "" { // an error response keeps its warnings only if a job was accepted
 		h.Del(api.HeaderWarning)
 	}
+
 	p, retry := problemOf(err)
 	s.errorCounts.count(jobs.Code(p.Code))
 	s.gate.CountError(jobs.Code(p.Code))
@@ -106,6 +109,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 		h.Set(api.HeaderRequestID, id)
 		s.log.Error("request failed", "request", id, "method", r.Method, "path", redactPath(r.URL.Path), "err", err)
 	}
+
 	if retry > 0 {
 		h.Set("Retry-After", strconv.FormatInt(int64((retry+time.Second-1)/time.Second), 10))
 	}
@@ -117,6 +121,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if p.Status == http.StatusUnauthorized {
 		h.Set("WWW-Authenticate", auth.Challenge)
 	}
+
 	if s.mayPeerServe(r, jobs.Code(p.Code)) {
 		h[api.HeaderPeerInSync] = headerTrue
 		closeAfterResponse(w) // through a TCP balancer, only a new connection can reach the peer
@@ -130,6 +135,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 		closeAfterResponse(w)
 	}
 	closeIfDiskFull(w, err)
+
 	b, err := encode(p)
 	if err != nil {
 		panic("web: a problem cannot be encoded: " + err.Error())

@@ -94,6 +94,7 @@ func (t *transport) readBody(w http.ResponseWriter, r *http.Request, limit int64
 		return nil, err
 	}
 	defer b.Close()
+
 	if admission.HasTinyBody(r) {
 		text, err := readUpTo(b, nil, r.ContentLength)
 		if err != nil || int64(len(text)) <= r.ContentLength {
@@ -101,10 +102,12 @@ func (t *transport) readBody(w http.ResponseWriter, r *http.Request, limit int64
 		}
 		return readUpTo(b, text, limit) // reached only by a request that did not come from net/http
 	}
+
 	sizes := []int64{upload.Small, admission.SmallBodyBytes, limit} // a body of unknown length is probably small
 	if r.ContentLength > 0 {
 		sizes = []int64{r.ContentLength}
 	}
+
 	a := t.allowanceOf(w, r)
 	var text []byte
 	for _, size := range sizes {
@@ -113,6 +116,7 @@ func (t *transport) readBody(w http.ResponseWriter, r *http.Request, limit int64
 		if err := a.ReserveBody(r.Context(), size); err != nil {
 			return nil, err
 		}
+
 		a.WatchBody(b)
 		if text, err = readUpTo(b, text, size); err != nil {
 			return nil, err
@@ -121,6 +125,7 @@ func (t *transport) readBody(w http.ResponseWriter, r *http.Request, limit int64
 			break
 		}
 	}
+
 	a.ResizeBody(int64(cap(text)))
 	return text, a.Reserve(r.Context(), decodedFactor*int64(len(text)))
 }
@@ -133,6 +138,7 @@ func readUpTo(r io.Reader, text []byte, size int64) ([]byte, error) {
 			next := min(size, max(first, growth*int64(len(text))))
 			text = append(make([]byte, 0, next+1), text...)
 		}
+
 		n, err := r.Read(text[len(text):cap(text)])
 		text = text[:len(text)+n]
 		if err == io.EOF {
@@ -142,6 +148,7 @@ func readUpTo(r io.Reader, text []byte, size int64) ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	return text, nil
 }
 

@@ -79,8 +79,10 @@ func (s *eventServer) distinctViewers() map[viewer][]byte {
 func (s *eventServer) run() {
 	tick := time.NewTicker(statusInterval)
 	defer tick.Stop()
+
 	for {
 		events := s.poll(s.distinctViewers())
+
 		s.mu.Lock()
 		if len(s.viewers) == 0 {
 			s.running, s.last = false, nil
@@ -102,6 +104,7 @@ func (s *eventServer) run() {
 			}
 		}
 		s.mu.Unlock()
+
 		select {
 		case <-tick.C:
 		case <-s.gate.Ending.Done(): // the viewers' streams end too
@@ -122,6 +125,7 @@ func (s *eventServer) poll(views map[viewer][]byte) (events map[viewer][]byte) {
 			events = nil
 		}
 	}()
+
 	ctx, cancel := context.WithTimeout(context.Background(), streamTimeout)
 	defer cancel()
 	st, err := s.status.snapshot(ctx)
@@ -129,6 +133,7 @@ func (s *eventServer) poll(views map[viewer][]byte) (events map[viewer][]byte) {
 		s.log.Warn("cannot read the status for event streams", "err", err)
 		return nil
 	}
+
 	progress := s.progressEvents(ctx, views)
 	for view := range views {
 		views[view] = append(encodeEvent(api.EventStatus, s.status.visibleStatus(view, st)), progress[view]...)
@@ -148,11 +153,13 @@ func (s *eventServer) progressEvents(ctx context.Context, views map[viewer][]byt
 			limit = maxScanned
 		}
 	}
+
 	page, err := s.reader.Jobs(ctx, jobs.ListQuery{State: jobs.StateLeased, Limit: limit})
 	if err != nil {
 		s.log.Warn("cannot read job progress for event streams", "err", err)
 		return nil
 	}
+
 	events := map[viewer][]byte{}
 	for view := range views {
 		list := api.Progress{Jobs: []api.JobProgress{}, More: page.More}
@@ -294,11 +301,13 @@ func (s *eventServer) changedJobEvents(ctx context.Context, list []watchedJob) [
 		default:
 			continue // the next tick tries again
 		}
+
 		if !bytes.Equal(e, j.last) {
 			j.last = e
 			out = append(out, e...)
 		}
 	}
+
 	return out
 }
 
@@ -316,6 +325,7 @@ func parseWatchedJobs(r *http.Request) ([]watchedJob, error) {
 			list = append(list, watchedJob{id: id})
 		}
 	}
+
 	if len(list) > maxWatched {
 		return nil, jobs.Invalid("query", "job", "value_error.length", "%d jobs requested; a stream can watch at most %d", len(list), maxWatched)
 	}

@@ -40,6 +40,7 @@ func (s *submitServer) submit(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	var sub submission
 	if f.JSON() {
 		sub, err = s.readJSONJob(w, r, f)
@@ -49,22 +50,26 @@ func (s *submitServer) submit(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	return s.commitSubmission(w, r, &sub)
 }
 
 // commitSubmission commits one job, releases its uploads and writes the response.
 func (s *submitServer) commitSubmission(w http.ResponseWriter, r *http.Request, sub *submission) error {
 	defer releaseUploads(&sub.Order)
+
 	if sub.isProgram {
 		p := params{r: r}
 		if sub.Worker, sub.TTL = p.requestedLease(); len(p.problems.list) > 0 {
 			return p.problems.err()
 		}
 	}
+
 	out, err := s.enqueueOne(w, r, sub)
 	if err != nil {
 		return err
 	}
+
 	var job api.Job
 	if sub.isProgram {
 		job = s.submittedJobResponse(r.Context(), &sub.Order, out)
@@ -75,6 +80,7 @@ func (s *submitServer) commitSubmission(w http.ResponseWriter, r *http.Request, 
 	if err != nil {
 		return err
 	}
+
 	h := w.Header()
 	h["Content-Type"] = headerJSON
 	h["Cache-Control"] = headerNoStore
@@ -85,6 +91,7 @@ func (s *submitServer) commitSubmission(w http.ResponseWriter, r *http.Request, 
 	if out.Ticket != "" {
 		h.Set(api.HeaderLease, out.Ticket)
 	}
+
 	status := http.StatusCreated
 	if out.Existed {
 		status = http.StatusOK

@@ -381,6 +381,7 @@ func (b *batchRequest) parseLine(c *chunk, reader *lineReader, line int64, text 
 		c.add(chunkLine{line: line, err: b.errLineTooLong(), group: reader.groupOf(text)})
 		return
 	}
+
 	l, err := reader.read(text)
 	switch {
 	case err != nil:
@@ -390,6 +391,7 @@ func (b *batchRequest) parseLine(c *chunk, reader *lineReader, line int64, text 
 	default:
 		c.bytes += hashLineBytes
 	}
+
 	if err == nil {
 		c.isOrdered = c.isOrdered || l.key != ""
 		if l.key == "" && b.key != "" && l.Group.Mode != jobs.Unique {
@@ -405,11 +407,13 @@ func (b *batchRequest) parseLine(c *chunk, reader *lineReader, line int64, text 
 			c.add(chunkLine{line: line, err: err, isProgram: true, group: l.Group.Key})
 			return
 		}
+
 		var j jobs.Job
 		if j, err = b.s.newJob(b.ctx, &l, b.owner); err == nil {
 			c.jobs = append(c.jobs, j)
 		}
 	}
+
 	c.add(chunkLine{line: line, err: err, group: l.Group.Key})
 }
 
@@ -425,6 +429,7 @@ func (b *batchStream) queueChunk(c *chunk) bool {
 		chunks.Put(c)
 		return true
 	}
+
 	reserved, err := b.memory.AwaitClaim(b.ctx, c.bytes)
 	if err != nil {
 		b.abort()
@@ -432,6 +437,7 @@ func (b *batchStream) queueChunk(c *chunk) bool {
 	if reserved != nil {
 		c.claims = append(c.claims, reserved)
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for {
@@ -529,10 +535,12 @@ func (b *batchStream) commit(c *chunk, out []byte) []byte {
 	if c.isOrdered {
 		b.rejectRestOfGroups(c)
 	}
+
 	hashOutcomes, err := b.submitChecked(len(c.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, c.jobs, b.ack) })
 	if err != nil {
 		hashOutcomes = refuseAll(len(c.jobs), err)
 	}
+
 	// Submit gets a copy of the orders, because c.release modifies c.orders.
 	programOutcomes, orderErr := b.submitChecked(len(c.orders), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(c.orders), b.ack) })
 	if orderErr != nil {
@@ -542,6 +550,7 @@ func (b *batchStream) commit(c *chunk, out []byte) []byte {
 		b.recordRefusals(c.orders, programOutcomes)
 	}
 	c.release()
+
 	for _, l := range c.lines {
 		switch {
 		case l.err != nil:
@@ -554,6 +563,7 @@ func (b *batchStream) commit(c *chunk, out []byte) []byte {
 			hashOutcomes = hashOutcomes[1:]
 		}
 	}
+
 	if err == nil { // the chunk is not reused after an error, because the queue may still refer to c.jobs
 		c.reset()
 		chunks.Put(c)
@@ -603,6 +613,7 @@ func (b *batchStream) send(w http.ResponseWriter) error {
 		if n == 0 {
 			return nil
 		}
+
 		if b.sawDiskFull.Load() {
 			closeAfterResponse(w) // also works after the header is sent; the remaining lines are still answered
 		}

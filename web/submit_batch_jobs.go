@@ -36,16 +36,19 @@ func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer c.release()
+
 	if b.s.gate.Stopping() {
 		return errStopping()
 	}
 	if err := b.s.gate.Recheck(r); err != nil {
 		return err
 	}
+
 	replies := b.commitJobs(c, preferredForm(r))
 	if err := b.s.transport.reserveResponse(w, r, replies); err != nil {
 		return err
 	}
+
 	if b.sawDiskFull.Load() {
 		closeAfterResponse(w)
 	}
@@ -67,13 +70,16 @@ func (b *batchRequest) parseChunk(body []byte) (*chunk, error) {
 	if bytes.Count(text, newline) >= limit {
 		return nil, errBatchTooLong(int64(limit))
 	}
+
 	lines := bytes.Split(text, newline) // SplitN would allocate room for the limit
 	if opensArray(lines[0]) {
 		return nil, errArrayBody
 	}
+
 	if err := b.memory.Reserve(b.ctx, int64(decodedFactor*len(body)+2*lineItemBytes*len(lines))); err != nil {
 		return nil, err
 	}
+
 	c := &chunk{orders: make([]jobs.Order, 0, len(lines))}
 	reader := lineReader{max: b.s.limits.DataBytes, receive: b.receive}
 	for i, line := range lines {
@@ -156,12 +162,14 @@ func (b *batchRequest) appendJob(out []byte, line int64, order *jobs.Order, o *j
 	if o.Err != nil {
 		return b.appendOutcome(out, line, o)
 	}
+
 	var job api.Job
 	if order != nil {
 		job = b.s.submittedJobResponse(b.ctx, order, *o)
 	} else {
 		job = wire.JobOf(viewOf(o.Job, o.Durability))
 	}
+
 	isNew := !o.Existed && o.Ticket == "" // created by this line, and not leased to the submitter
 	if form == minimalReply && isNew && fitsPartialReply(&job) {
 		return appendLine(out, partialLineOf(line, &job))

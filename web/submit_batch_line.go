@@ -43,15 +43,18 @@ func (p *lineReader) parseSlow(line []byte) (l submission, err error) {
 	defer data.Release()
 	data.Hold(len(line))
 	m := newJobDecoder(data)
+
 	if err = m.object.Parse(line); err != nil {
 		l.Group.Key = m.sub.Group.Key
 		return l, explainDataLimit(explainLine(line, err), p.max)
 	}
+
 	var wrong problems
 	l = m.finish(&wrong)
 	if !l.isProgram && !m.found["iterations"] {
 		wrong.add(errMissing("body", "iterations", iterationsRange))
 	}
+
 	switch err = wrong.err(); {
 	case err != nil:
 	case l.isProgram:
@@ -71,6 +74,7 @@ func (p *lineReader) parseFast(b []byte) (l submission, ok bool) {
 	if i == len(b) || b[i] != '{' {
 		return l, false
 	}
+
 	for i++; ; i++ {
 		i = skipSpace(b, i)
 		var member int
@@ -90,11 +94,13 @@ func (p *lineReader) parseFast(b []byte) (l submission, ok bool) {
 		default:
 			return l, false
 		}
+
 		if i = skipSpace(b, i); i == len(b) || b[i] != ':' || seen&member != 0 {
 			return l, false
 		}
 		seen |= member
 		i = skipSpace(b, i+1)
+
 		switch member {
 		case data, key, kind:
 			if i == len(b) || b[i] != '"' {
@@ -146,6 +152,7 @@ func (p *lineReader) parseFast(b []byte) (l submission, ok bool) {
 				l.iterations = v
 			}
 		}
+
 		if i = skipSpace(b, i); i == len(b) {
 			return l, false
 		}
@@ -209,6 +216,7 @@ func appendReply(b []byte, line int64, out *jobs.Outcome) []byte {
 	b = append(b, jobs.StateOf(out.Job.Rank, false)...)
 	b = append(b, `","durability":"`...)
 	b = append(b, out.Durability.String()...)
+
 	if out.Ticket != "" {
 		b = append(b, `","lease":"`...)
 		b = append(b, out.Ticket...)

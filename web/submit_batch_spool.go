@@ -48,6 +48,7 @@ func newSpool(dir string, rc *http.ResponseController, all *atomic.Int64) *spool
 func (q *spool) put(p []byte) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for len(p) > 0 && !q.closed {
 		// Bytes go to memory only while none are in the file, to stay in order.
 		if q.w == q.r && len(q.mem)-q.head < spoolMemory {
@@ -61,10 +62,12 @@ func (q *spool) put(p []byte) bool {
 			q.changed.Broadcast()
 			continue
 		}
+
 		if n := q.spill(p); n > 0 {
 			p = p[n:]
 			continue
 		}
+
 		if !q.full {
 			q.full = true
 			q.isWithholding = false
@@ -73,6 +76,7 @@ func (q *spool) put(p []byte) bool {
 		}
 		q.changed.Wait()
 	}
+
 	q.full = false
 	return !q.closed
 }
@@ -86,8 +90,10 @@ func (q *spool) spill(p []byte) int {
 		q.totalFileBytes.Add(int64(-len(p)))
 		return 0
 	}
+
 	n := 0
 	defer func() { q.totalFileBytes.Add(int64(n - len(p))) }() // subtract the bytes that were counted above but not written
+
 	if q.file == nil {
 		f, err := os.CreateTemp(q.dir, "replies-*")
 		if err != nil {
@@ -101,6 +107,7 @@ func (q *spool) spill(p []byte) int {
 		}
 		q.file = f
 	}
+
 	var err error
 	n, err = q.file.WriteAt(p, q.w)
 	q.w += int64(n)
@@ -115,12 +122,14 @@ func (q *spool) spill(p []byte) int {
 func (q *spool) take(p []byte) (n int, more bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for !q.isReady() && !q.ended && !q.closed {
 		q.changed.Wait()
 	}
 	if q.closed {
 		return 0, false, io.ErrClosedPipe
 	}
+
 	if q.head < len(q.mem) {
 		n = copy(p, q.mem[q.head:])
 		if q.head += n; q.head == len(q.mem) {
@@ -137,6 +146,7 @@ func (q *spool) take(p []byte) (n int, more bool, err error) {
 			_ = q.file.Truncate(0) // only to free the disk space early
 		}
 	}
+
 	q.changed.Broadcast()
 	return n, !q.isEmpty(), err
 }

@@ -18,6 +18,7 @@ func (s *submitServer) submitRaw(w http.ResponseWriter, r *http.Request) error {
 	if err := s.gate.AcceptsUpload(r); err != nil {
 		return err
 	}
+
 	p := params{r: r}
 	ack, key := p.ack(), p.key()
 	b, err := s.transport.openBody(w, r, maxJobLine+s.limits.InputBytes)
@@ -25,11 +26,13 @@ func (s *submitServer) submitRaw(w http.ResponseWriter, r *http.Request) error {
 		return explainInputLimit(err, s.limits.InputBytes)
 	}
 	defer b.Close()
+
 	body := bufio.NewReader(b)
 	sub, err := readJobLine(body, &p.problems, func() error { return s.transport.reserveMembers(w, r) })
 	if err != nil {
 		return err
 	}
+
 	sub.ack = ack
 	if p.mergeKey(&sub, key); p.problems.err() != nil {
 		return p.problems.err()
@@ -37,6 +40,7 @@ func (s *submitServer) submitRaw(w http.ResponseWriter, r *http.Request) error {
 	if _, err := sub.Action.Encode(); err != nil { // reject an invalid job before its input is stored
 		return err
 	}
+
 	if sub.Input, err = s.tasks.Receive(r.Context(), body); err != nil {
 		return explainInputLimit(err, s.limits.InputBytes)
 	}
@@ -53,6 +57,7 @@ func readJobLine(body *bufio.Reader, wrong *problems, reserve func() error) (sub
 				return sub, err
 			}
 		}
+
 		var part []byte
 		part, err = body.ReadSlice('\n')
 		if line = append(line, part...); len(line) > maxJobLine {
@@ -62,6 +67,7 @@ func readJobLine(body *bufio.Reader, wrong *problems, reserve func() error) (sub
 	if err != nil && err != io.EOF {
 		return sub, err
 	}
+
 	data := upload.NewData(maxJobLine)
 	defer data.Release()
 	data.Hold(len(line))
@@ -69,6 +75,7 @@ func readJobLine(body *bufio.Reader, wrong *problems, reserve func() error) (sub
 	if err := m.object.Parse(line); err != nil {
 		return sub, explainLine(line, err)
 	}
+
 	if !m.sub.isProgram {
 		return sub, errMissing("body", "kind", "this route accepts program jobs only")
 	}

@@ -28,6 +28,7 @@ func (s *submitServer) runJob(w http.ResponseWriter, r *http.Request, read jobRe
 	if err := s.gate.AcceptsUpload(r); err != nil {
 		return err
 	}
+
 	p := params{r: r}
 	wait := jobs.MaxWait
 	if _, given := p.get("wait"); given {
@@ -36,19 +37,23 @@ func (s *submitServer) runJob(w http.ResponseWriter, r *http.Request, read jobRe
 	if err := p.problems.err(); err != nil {
 		return err
 	}
+
 	sub, err := read(w, r, r.PathValue("kind"))
 	if err != nil {
 		return err
 	}
 	defer releaseUploads(&sub.Order)
+
 	out, err := s.enqueueOne(w, r, &sub)
 	if err != nil {
 		return err
 	}
+
 	id := out.Job.ID
 	h := w.Header()
 	h.Set(api.HeaderJob, id.String())
 	setDurability(h, out.Durability)
+
 	v, err := s.await(r, id, wait)
 	if err != nil {
 		return err
@@ -60,11 +65,13 @@ func (s *submitServer) runJob(w http.ResponseWriter, r *http.Request, read jobRe
 	case v.Rank != jobs.Completed:
 		return s.jobError(r.Context(), &v)
 	}
+
 	f, err := s.tasks.Output(r.Context(), id)
 	if err != nil {
 		return err
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
+
 	if err := s.transport.reserveDownload(w, r, f.Size); err != nil {
 		return err
 	}
@@ -117,6 +124,7 @@ func (s *submitServer) stderrTail(ctx context.Context, id jobs.ID) string {
 		return ""
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
+
 	if _, err := f.Body.Seek(max(0, f.Size-stderrTailBytes), io.SeekStart); err != nil {
 		return ""
 	}
@@ -124,6 +132,7 @@ func (s *submitServer) stderrTail(ctx context.Context, id jobs.ID) string {
 	if err != nil {
 		return ""
 	}
+
 	if i := bytes.IndexByte(b, '\n'); f.Size > stderrTailBytes && i >= 0 && i < len(b)-1 {
 		b = b[i+1:]
 	}

@@ -131,6 +131,7 @@ func newRateLimiter(n int64, minBurst int) *rate.Limiter {
 func (t *accounts) get(key accountKey, now time.Time) *account {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	a := t.byKey[key]
 	if a == nil {
 		t.makeRoom(now)
@@ -144,6 +145,7 @@ func (t *accounts) get(key accountKey, now time.Time) *account {
 		}
 		t.byKey[key] = a
 	}
+
 	a.lastUsed = now
 	return a
 }
@@ -163,6 +165,7 @@ func (t *accounts) makeRoom(now time.Time) {
 			}
 		}
 	}
+
 	for len(t.byKey) >= t.max {
 		var oldest accountKey
 		var since time.Time
@@ -176,6 +179,7 @@ func (t *accounts) makeRoom(now time.Time) {
 				break
 			}
 		}
+
 		delete(t.byKey, oldest)
 	}
 }
@@ -305,10 +309,12 @@ func (g *Gate) Acquire(ctx context.Context, kind Place, n int) (release func(), 
 		nodeLimit /= 2 // by default, the long requests of all classes then fit the limits on connections
 	default:
 	}
+
 	a := admissionOf(ctx)
 	if a == nil {
 		a = &admission{}
 	}
+
 	undo := func() {
 		g.longRequests[kind].Add(int64(-n))
 		for _, acc := range a.accounts {
@@ -317,6 +323,7 @@ func (g *Gate) Acquire(ctx context.Context, kind Place, n int) (release func(), 
 			}
 		}
 	}
+
 	// Every counter is raised before any is checked, so that undo can lower them all.
 	full := g.longRequests[kind].Add(int64(n)) > nodeLimit
 	var exceeded *account
@@ -326,6 +333,7 @@ func (g *Gate) Acquire(ctx context.Context, kind Place, n int) (release func(), 
 			exceeded = acc
 		}
 	}
+
 	switch {
 	case exceeded != nil:
 		undo()

@@ -105,6 +105,7 @@ func (p *poolState) grantWaiting() {
 	if len(p.waiting) == 0 {
 		return
 	}
+
 	isAtCallerLimit := map[accountKey]bool{}
 	isFull := false
 	p.waiting = slices.DeleteFunc(p.waiting, func(c *Claim) bool {
@@ -129,6 +130,7 @@ func (p *poolState) abortStalled(now time.Time) {
 		return
 	}
 	p.checkedAt = now
+
 	isWaiting := map[accountKey]bool{}
 	isFull := false
 	for _, c := range p.waiting {
@@ -137,6 +139,7 @@ func (p *poolState) abortStalled(now time.Time) {
 			isFull = true
 		}
 	}
+
 	for c := range p.granted {
 		if isFull || isWaiting[c.owner.caller] {
 			c.owner.abortIfStalled(now)
@@ -173,14 +176,17 @@ func (b *budget) tryAcquire(c *Claim) error {
 func (b *budget) acquire(ctx context.Context, c *Claim) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	p := &b.pools[c.pool]
 	if len(p.waiting) == 0 && !p.exceedsCallerLimit(c) && !p.isFull(c) {
 		p.grant(c)
 		return nil
 	}
+
 	c.ready = make(chan struct{})
 	p.waiting = append(p.waiting, c)
 	p.grantWaiting()
+
 	deadline := time.Now().Add(memoryWait)
 	tick := time.NewTicker(stallInterval)
 	defer tick.Stop()
@@ -188,6 +194,7 @@ func (b *budget) acquire(ctx context.Context, c *Claim) error {
 		if _, ok := p.granted[c]; ok {
 			return nil
 		}
+
 		now := time.Now()
 		err := context.Cause(ctx)
 		if err == nil && !now.Before(deadline) {
@@ -198,6 +205,7 @@ func (b *budget) acquire(ctx context.Context, c *Claim) error {
 			p.grantWaiting()
 			return err
 		}
+
 		p.abortStalled(now)
 		b.mu.Unlock()
 		select {
@@ -221,13 +229,16 @@ func (c *Claim) resize(bytes int64) {
 	if c == nil {
 		return
 	}
+
 	b := &c.owner.gate.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	p := &b.pools[c.pool]
 	if _, ok := p.granted[c]; !ok {
 		return
 	}
+
 	p.add(c.owner.caller, bytes-c.bytes)
 	c.bytes = bytes
 	if bytes == 0 {

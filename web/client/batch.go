@@ -128,9 +128,11 @@ func (b *batchCall) attempt(ctx context.Context, node *url.URL) (retry, error) {
 func (b *batchCall) send(ctx context.Context, node *url.URL) (retry, error) {
 	body := b.w.open()
 	defer body.Close()
+
 	// Cancel whatever remains of the request when this call returns.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	r := request{method: http.MethodPost, path: "/v1/jobs/batch", query: ackQuery(b.ack), isFollowUp: body.isFollowUp}
 	r.setHeader("Content-Type", api.MediaNDJSON)
 	b.token = b.c.token()
@@ -138,6 +140,7 @@ func (b *batchCall) send(ctx context.Context, node *url.URL) (retry, error) {
 	if err != nil {
 		return noRetry, err
 	}
+
 	timer := time.AfterFunc(replyWait, body.endEarly)
 	resp, err := b.c.longPollHTTP.Do(req)
 	timer.Stop()
@@ -145,6 +148,7 @@ func (b *batchCall) send(ctx context.Context, node *url.URL) (retry, error) {
 		return retryAnyRound, b.c.unreachableError(err)
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode/100 != 2 {
 		if b.c.takeRepeat(&b.repeats, node, b.w.size(), resp) {
 			return retrySameNode, b.c.responseError(resp)
@@ -154,6 +158,7 @@ func (b *batchCall) send(ctx context.Context, node *url.URL) (retry, error) {
 	if err := b.c.rejectHTML(resp); err != nil {
 		return retryAnyRound, b.c.unreachableError(err)
 	}
+
 	return b.readOutcomes(ctx, resp, body)
 }
 
@@ -270,6 +275,7 @@ func (w *window) fill(batch iter.Seq[Submission], keyPrefix string, ack jobs.Ack
 		if s.needsKey() {
 			s.Key = keyPrefix + "/" + strconv.FormatInt(n, 10)
 		}
+
 		var line windowLine
 		if s.Task == nil {
 			line.text = appendHashLine(nil, s)
@@ -279,11 +285,13 @@ func (w *window) fill(batch iter.Seq[Submission], keyPrefix string, ack jobs.Ack
 			s.Task = &task
 			line = taskLine(s, ack, &refused)
 		}
+
 		line.isFollowUp = w.followUps.take(1)
 		if !w.put(line) {
 			return
 		}
 	}
+
 	w.mu.Lock()
 	w.ended = true
 	w.changed.Broadcast()
@@ -363,15 +371,18 @@ func (w *window) omitHeaders() bool {
 func (w *window) acknowledge(s *Submitted) (windowLine, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if len(w.lines) == 0 || w.reader.sent == 0 {
 		return windowLine{}, false
 	}
+
 	line := w.lines[0]
 	s.Line = w.first
 	if s.Err != nil {
 		s.Err = cmp.Or(w.refused.Check(line.group), line.err, s.Err)
 		w.refused.Add(line.group)
 	}
+
 	w.bytes -= len(line.text)
 	w.lines[0] = windowLine{}
 	w.lines = w.lines[1:]
@@ -472,6 +483,7 @@ func (r *windowReader) Read(p []byte) (int, error) {
 			n, r.rest = n+k, r.rest[k:]
 			continue
 		}
+
 		switch {
 		case r.endsEarly && r.hasLine:
 			return n, io.EOF
@@ -490,6 +502,7 @@ func (r *windowReader) Read(p []byte) (int, error) {
 			r.w.changed.Wait()
 		}
 	}
+
 	return n, nil
 }
 
@@ -526,17 +539,20 @@ func appendTaskLine(b []byte, s Submission, ack jobs.Ack) ([]byte, error) {
 	if t.Ack == jobs.AckBoth && ack != jobs.AckBoth {
 		return nil, jobs.Invalid("body", "ack", "value_error.const", "the job requires %q, but the batch does not; pass jobs.AckBoth to Batch", t.Ack)
 	}
+
 	t.Priority = cmp.Or(t.Priority, s.Priority)
 	options, err := t.encode()
 	if err != nil {
 		return nil, err
 	}
+
 	input := s.Data
 	if t.Input != nil {
 		if input, err = t.readInput(); err != nil {
 			return nil, err
 		}
 	}
+
 	key, _ := json.Marshal(cmp.Or(s.Key, t.Key)) // never fails
 	b = append(b, options...)
 	b = append(b, `,"data":"`...)

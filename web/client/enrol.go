@@ -125,9 +125,11 @@ func (c *Client) runExchange(ctx context.Context, x *exchange) {
 	if renewed {
 		got, err = c.Enrol(ctx)
 	}
+
 	e := &c.enrolment
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if renewed {
 		e.backoff = 0
 	}
@@ -146,6 +148,7 @@ func (c *Client) runExchange(ctx context.Context, x *exchange) {
 	default:
 		e.renewAt = now.Add(enrolRetry)
 	}
+
 	x.err, e.running = err, nil
 	close(x.done)
 }

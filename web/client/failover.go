@@ -49,6 +49,7 @@ func (f *failover) run(ctx context.Context, attempt func(node *url.URL) (retry, 
 		case next == retrySameNode:
 			continue
 		}
+
 		f.failures++
 		if isRoundOver := f.failures%len(f.nodes) == 0; isRoundOver {
 			round := f.failures / len(f.nodes)
@@ -86,11 +87,13 @@ func (f *failover) handleRefusal(ctx context.Context, resp *http.Response) (retr
 	if isLastOfRound := attempts%len(f.nodes) == 0; isLastOfRound {
 		callRefusalHook(ctx, status, err)
 	}
+
 	wait, hasWait := retryAfter(resp.Header)
 	isBusy := status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable
 	if isBusy && hasWait {
 		f.retryAfter = &wait
 	}
+
 	// The extra rounds of AwayRounds are only for when no node responds. This node has responded, so once every node
 	// has been tried, a call with AwayRounds may fail without finishing the current round.
 	mayEndRound := f.c.AwayRounds > 0 && attempts >= len(f.nodes)
@@ -111,6 +114,7 @@ func (f *failover) handleRefusal(ctx context.Context, resp *http.Response) (retr
 			return retryThisRound, err
 		}
 	}
+
 	return noRetry, err
 }
 
@@ -124,9 +128,11 @@ func (c *Client) retryForError(node *url.URL, err error) retry {
 		}
 		return retryThisRound
 	}
+
 	if _, ok := errors.AsType[*Trouble](err); ok {
 		return retryThisRound
 	}
+
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		for _, text := range permanentErrors {
 			if strings.Contains(e.Err.Error(), text) {
@@ -134,6 +140,7 @@ func (c *Client) retryForError(node *url.URL, err error) retry {
 			}
 		}
 	}
+
 	return retryAnyRound
 }
 

@@ -84,6 +84,7 @@ func (h *HandlerNodes) Poll(ctx context.Context, report api.HandlerReport) ([]ap
 	if err := h.worker.configErr; err != nil {
 		return nil, err
 	}
+
 	var programs []api.HandlerProgram
 	var polled []*url.URL
 	var failure error
@@ -93,12 +94,14 @@ func (h *HandlerNodes) Poll(ctx context.Context, report api.HandlerReport) ([]ap
 		bases = slices.DeleteFunc(bases, func(u *url.URL) bool {
 			return slices.ContainsFunc(polled, func(p *url.URL) bool { return *p == *u })
 		})
+
 		orders, errs := make([]api.HandlerOrders, len(bases)), make([]error, len(bases))
 		var polling sync.WaitGroup
 		for i, base := range bases {
 			polling.Go(func() { orders[i], errs[i] = h.pollNode(ctx, base, report) })
 		}
 		polling.Wait()
+
 		for i, err := range errs {
 			if err == nil {
 				hasResponse = true
@@ -110,6 +113,7 @@ func (h *HandlerNodes) Poll(ctx context.Context, report api.HandlerReport) ([]ap
 		}
 		polled = bases
 	}
+
 	if !hasResponse {
 		return nil, cmp.Or(failure, ErrNoHandlers)
 	}
@@ -123,13 +127,16 @@ func (h *HandlerNodes) pollNode(ctx context.Context, base *url.URL, report api.H
 	if time.Since(last.at) < last.backoff {
 		return orders, ErrNoHandlers
 	}
+
 	if _, err := h.worker.credential(ctx, handlersPath); err != nil { // a failure to enrol does not count against this node
 		return orders, err
 	}
+
 	orders, err = h.sendReport(ctx, base, report)
 	if workloop.NodeCode(err) == jobs.CodeInvalid {
 		orders, err = h.sendReport(ctx, base, reportForOldNode(report))
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err == nil {

@@ -148,6 +148,7 @@ func (c *Client) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report)
 		indexesByNode[node] = append(indexesByNode[node], i)
 	}
 	c.pair.mu.Unlock()
+
 	nodesLeft := len(indexesByNode)
 	var errs []error
 	for node, indexes := range indexesByNode {
@@ -158,6 +159,7 @@ func (c *Client) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report)
 			defer cancel()
 		}
 		nodesLeft--
+
 		for chunk := range slices.Chunk(indexes, api.MaxReports) {
 			if err := c.sendReports(nodeCtx, w, batch, chunk, node, verdicts); err != nil {
 				errs = append(errs, err)
@@ -165,6 +167,7 @@ func (c *Client) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report)
 			}
 		}
 	}
+
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}
@@ -181,6 +184,7 @@ func (c *Client) sendReports(ctx context.Context, w jobs.Worker, batch []jobs.Re
 		if err != nil {
 			return err
 		}
+
 		for n, i := range indexes {
 			verdicts[i] = received[n]
 		}
@@ -188,6 +192,7 @@ func (c *Client) sendReports(ctx context.Context, w jobs.Worker, batch []jobs.Re
 		orders = reply.Orders
 		return nil
 	})
+
 	if err == nil {
 		c.setCommands(node, orders)
 	}
@@ -218,6 +223,7 @@ func (c *Client) Orders(idle time.Duration) (drain bool, most time.Duration) {
 	p := &c.pair
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	hasOrders, isUnlimited := false, false
 	for _, o := range p.commands {
 		if now.Sub(o.at) >= commandsTTL {
@@ -229,6 +235,7 @@ func (c *Client) Orders(idle time.Duration) (drain bool, most time.Duration) {
 		isUnlimited = isUnlimited || limit <= 0
 		most = max(most, limit)
 	}
+
 	switch {
 	case !hasOrders:
 		return false, idle

@@ -64,11 +64,13 @@ func (t *Taken) OpenInput(ctx context.Context) (data []byte, file *os.File, err 
 func (c *Client) Renew(ctx context.Context, leases []*Lease, lost func(*Lease)) {
 	var renewing sync.WaitGroup
 	defer renewing.Wait()
+
 	for batch := range slices.Chunk(leases, api.MaxRenewals) {
 		var in api.Renewals
 		for _, l := range batch {
 			in.Leases = append(in.Leases, l.l.ticket)
 		}
+
 		r := jsonRequest(http.MethodPost, "/v1/renewals", in)
 		r.query = url.Values{"lease": {batch[0].l.ttl.String()}}
 		out, err := fetchJSON[api.Renewed](ctx, c, r)
@@ -78,6 +80,7 @@ func (c *Client) Renew(ctx context.Context, leases []*Lease, lost func(*Lease)) 
 		if IsTemporary(err) { // the nodes are busy, so renewing each lease separately would only add load
 			continue
 		}
+
 		for _, l := range batch {
 			l.l.isWatched.Store(slices.Contains(out.Watched, l.l.ticket))
 			isRefused := slices.Contains(out.Refused, l.l.ticket)
@@ -87,6 +90,7 @@ func (c *Client) Renew(ctx context.Context, leases []*Lease, lost func(*Lease)) 
 				}
 				continue
 			}
+
 			// Renew a lease by itself in three cases. The batch failed, as it does at an earlier release, which lacks the
 			// route. The node refused this lease, and a single renewal also tries the other node. Or there is progress to
 			// report, which only a single renewal carries.

@@ -161,10 +161,12 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 		timings[i], usages[i] = r.Lease.l.timing, r.Lease.l.usage
 		unstarted[i] = r.Lease.l.isUnstarted
 	}
+
 	usage := usages.String()
 	if len(usage) > maxUsageHeader {
 		return c.reportHalves(ctx, reports)
 	}
+
 	var text []byte
 	for _, r := range reports {
 		in := api.WorkReport{Lease: r.Lease.l.ticket, Type: r.Type, Stderr: r.Stderr}
@@ -182,17 +184,20 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 			out := append([]byte{}, r.Output...) // never nil, so that an empty output is encoded as "" and not as null
 			in.Output = &out
 		}
+
 		line, err := json.Marshal(in)
 		if err != nil {
 			return nil, fmt.Errorf("report on jobs: %w", err)
 		}
 		text = append(append(text, line...), '\n')
 	}
+
 	out := make([]error, len(reports))
 	r := request{method: http.MethodPost, path: "/v1/leases"}
 	r.setHeader(api.HeaderTiming, timings.String())
 	r.setHeader(api.HeaderUsage, usage)
 	r.setHeader(api.HeaderUnstarted, unstarted.String())
+
 	for _, report := range reports {
 		report.Lease.l.reportState.Store(reportInFlight)
 	}
@@ -209,6 +214,7 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 		}
 		return nil
 	})
+
 	for i, report := range reports {
 		if err == nil && out[i] == nil {
 			report.Lease.l.reportState.Store(reportAccepted)
@@ -216,6 +222,7 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 			report.Lease.l.reportState.Store(reportUnsent)
 		}
 	}
+
 	if isTooLarge(err) && len(reports) > 1 {
 		return c.reportHalves(ctx, reports)
 	}
@@ -244,6 +251,7 @@ func (c *Client) postLines(ctx context.Context, r request, text []byte, n int, e
 		r.header = http.Header{}
 	}
 	r.header.Set("Content-Type", api.MediaNDJSON)
+
 	r.decode = func(body io.Reader) error {
 		in := json.NewDecoder(bufio.NewReader(body))
 		for i := range n {
@@ -257,6 +265,7 @@ func (c *Client) postLines(ctx context.Context, r request, text []byte, n int, e
 		}
 		return nil
 	}
+
 	_, err := c.do(ctx, r)
 	return err
 }

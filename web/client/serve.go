@@ -178,15 +178,18 @@ func (p *pool) leaseJobs(running, leasing context.Context) error {
 		if n == 0 {
 			return nil
 		}
+
 		start := time.Now()
 		target, taken, err := p.take(leasing, n, hasBacklog)
 		hasBacklog = len(taken) >= n
+
 		for _, t := range taken {
 			if kind, ok := target.Match(t.Kind); ok {
 				turn := p.slots.add()
 				p.jobs.Go(func() { p.serveJob(running, leasing, t, turn, p.handlers[kind]) })
 			}
 		}
+
 		switch {
 		case leasing.Err() != nil:
 		case err == nil:
@@ -270,10 +273,12 @@ func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler)
 		t.Lease.SetUnstarted()
 		return errors.Join(err, p.release(running, leased, t))
 	}
+
 	done := startHandler(leased, t, handle)
 	result, hasReturned := awaitHandler(done, t.Needs.Timeout)
 	elapsed := time.Since(start)
 	t.Lease.SetTiming(start, elapsed)
+
 	if !hasReturned {
 		p.options.Log.Warn("handler is stuck beyond its timeout and keeps its slot", "kind", t.Kind, "job", t.ID, "timeout", t.Needs.Timeout)
 		p.jobs.Go(func() {
@@ -282,6 +287,7 @@ func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler)
 		})
 		return p.reportFailure(running, leased, t, timeoutError(t.Needs.Timeout))
 	}
+
 	if output := result.output; result.err == nil {
 		defer output.Close()
 		deliver := func() error { return t.Lease.l.uploadOutput(running, leased, output) }
@@ -292,6 +298,7 @@ func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler)
 		p.slots.free(elapsed)
 		return p.report(leased, OwnReport{Lease: t.Lease, Output: output.mem.Bytes(), Type: "application/octet-stream", Stderr: output.stderr}, deliver)
 	}
+
 	p.slots.free(elapsed)
 	return p.reportFailure(running, leased, t, result.err)
 }
@@ -350,9 +357,11 @@ func (p *pool) sendReports(running context.Context) {
 		for i, r := range batch {
 			reports[i] = r.OwnReport
 		}
+
 		ctx, cancel := ctxtime.WithGrace(running, finalReportTimeout)
 		refusals, err := p.client.ReportOwn(ctx, reports)
 		cancel()
+
 		for i, r := range batch {
 			if err != nil {
 				r.done <- err

@@ -42,6 +42,7 @@ func takeHandlerSocket() (*net.UnixConn, error) {
 	if err := os.Unsetenv(handlerwire.Variable); err != nil {
 		return nil, err
 	}
+
 	if fd, err := strconv.Atoi(descriptor); err == nil && isSocket(fd) {
 		file := os.NewFile(uintptr(fd), handlerwire.Variable)
 		defer file.Close()
@@ -50,6 +51,7 @@ func takeHandlerSocket() (*net.UnixConn, error) {
 			return socket, nil
 		}
 	}
+
 	return nil, fmt.Errorf("%s=%s is not an open socket; a wrapper may have closed it", handlerwire.Variable, descriptor)
 }
 
@@ -103,6 +105,7 @@ func (p *handlerProcess) readFrames(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		switch f.Type {
 		case handlerwire.Job:
 			if err := p.accept(ctx, f, in); err != nil {
@@ -124,10 +127,12 @@ func (p *handlerProcess) accept(ctx context.Context, f handlerwire.Frame, body i
 	for _, arg := range f.Args {
 		job.Args = append(job.Args, string(arg))
 	}
+
 	var err error
 	if job.ID, err = jobs.ParseID(f.ID); err != nil {
 		return err
 	}
+
 	input := &spool{}
 	if _, err := io.Copy(input, io.LimitReader(body, f.Bytes)); err != nil {
 		input.Close()
@@ -137,6 +142,7 @@ func (p *handlerProcess) accept(ctx context.Context, f handlerwire.Frame, body i
 		}
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	// The attempt ends with a cancellation or with the handler's result, whichever comes first. A timeout is logged at
 	// once, because the worker kills this process if the handler does not return.
@@ -150,6 +156,7 @@ func (p *handlerProcess) accept(ctx context.Context, f handlerwire.Frame, body i
 		})
 		cancel(cause)
 	})
+
 	p.jobs.Go(func() {
 		defer p.cancels.Delete(f.Seq)
 		defer cancel(nil)
@@ -162,6 +169,7 @@ func (p *handlerProcess) accept(ctx context.Context, f handlerwire.Frame, body i
 		})
 		p.sendOutcome(f.Seq, result)
 	})
+
 	return nil
 }
 

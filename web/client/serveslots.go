@@ -62,10 +62,12 @@ func (s *poolSlots) awaitDemand(ctx context.Context, hasBacklog bool) int {
 func (s *poolSlots) demand(hasBacklog bool) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.isReleasing && s.unstarted > 0 {
 		return 0
 	}
 	s.isReleasing = false
+
 	ahead := 0 // jobs to prefetch
 	if hasBacklog {
 		perSlot := int(min(prefetchTime/max(s.meanDuration, 1), maxPrefetch))
@@ -75,6 +77,7 @@ func (s *poolSlots) demand(hasBacklog bool) int {
 	} else {
 		s.shortJobs = 0
 	}
+
 	target := cap(s.busy) + ahead
 	n := min(target-s.unfinished, 2*target-s.unreported)
 	if n < ahead/2 { // wait, since a larger batch will soon be possible
@@ -106,13 +109,16 @@ func (s *poolSlots) acquire(ctx context.Context, t slotWaiter) bool {
 	if t.previousDone != nil {
 		<-t.previousDone // needs no timeout, because the previous job's own timeout comes first
 	}
+
 	// If a slot is free, ignore the timeout. It may have passed, and select would then choose at random.
 	if len(s.busy) < cap(s.busy) {
 		timeout = nil
 	}
+
 	s.mu.Lock()
 	isReleasing := s.isReleasing
 	s.mu.Unlock()
+
 	if ctx.Err() == nil && !isReleasing {
 		select {
 		case s.busy <- struct{}{}:
@@ -124,6 +130,7 @@ func (s *poolSlots) acquire(ctx context.Context, t slotWaiter) bool {
 		case <-ctx.Done():
 		}
 	}
+
 	s.update(func() {
 		s.unfinished--
 		s.shortJobs = 0

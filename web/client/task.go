@@ -69,6 +69,7 @@ func (t *Task) encode() ([]byte, error) {
 	if err := jobs.CheckHeaders("body", t.Headers); err != nil {
 		return nil, err
 	}
+
 	job := taskJSON{Kind: t.Kind, SubmitJob: api.SubmitJob{
 		Name:       t.Name,
 		Program:    t.Program,
@@ -89,6 +90,7 @@ func (t *Task) encode() ([]byte, error) {
 		Parallel:   t.Parallel,
 		Headers:    t.Headers,
 	}}
+
 	job.RunAt = formatTime(t.RunAt)
 	for _, f := range t.Files {
 		job.Files = append(job.Files, api.JobFile{Path: f.Path, SHA512: f.Sum.String(), Executable: f.Executable})
@@ -96,6 +98,7 @@ func (t *Task) encode() ([]byte, error) {
 	for _, a := range t.Args {
 		job.Args = append(job.Args, jobs.Arg(a))
 	}
+
 	text, err := json.Marshal(job)
 	if err != nil {
 		return nil, fmt.Errorf("encode a job: %w", err)

@@ -15,6 +15,7 @@ func toView(j api.Job) (v jobs.View, err error) {
 			err = fmt.Errorf("read job %s: %w", j.ID, err)
 		}
 	}()
+
 	if v.ID, err = jobs.ParseID(j.ID); err != nil {
 		return v, err
 	}
@@ -23,6 +24,7 @@ func toView(j api.Job) (v jobs.View, err error) {
 			return v, err
 		}
 	}
+
 	switch jobs.State(j.State) {
 	case jobs.StateQueued:
 		v.Rank = jobs.Open
@@ -37,6 +39,7 @@ func toView(j api.Job) (v jobs.View, err error) {
 	default:
 		return v, fmt.Errorf("unknown state %q", j.State)
 	}
+
 	v.Iterations, v.Done, v.Rate = j.Iterations, j.Done, j.Rate
 	if j.Priority >= 0 && j.Priority <= jobs.MaxPriority {
 		v.Priority = uint8(j.Priority)
@@ -51,10 +54,12 @@ func toView(j api.Job) (v jobs.View, err error) {
 		v.DoneAt = *j.FinishedAt
 	}
 	v.Durability = durability(j.Durability, j.DurabilityReason)
+
 	if j.Kind != "" {
 		v.Kind, v.Task = j.Kind, toTask(j, v.Result)
 		v.Arriving, v.Missing, v.Expired = j.ArrivingFrom, j.Lost, j.OutputExpired
 	}
+
 	return v, nil
 }
 
@@ -67,6 +72,7 @@ func toTask(j api.Job, value jobs.Value) *jobs.Task {
 	if len(j.Labels) > 0 {
 		t.Tags.Label = j.Labels[0]
 	}
+
 	if j.State == string(jobs.StateLeased) && j.RunSeconds > 0 {
 		t.Since = time.Now().Add(-time.Duration(j.RunSeconds * float64(time.Second)))
 	}
@@ -75,16 +81,19 @@ func toTask(j api.Job, value jobs.Value) *jobs.Task {
 	}
 	readSchedule(t, &j)
 	t.Group = groupOf(&j)
+
 	if j.InputBytes != nil {
 		t.Input.Size = *j.InputBytes
 	}
 	if j.OutputBytes != nil {
 		t.Output = jobs.Content{Sum: value, Size: *j.OutputBytes}
 	}
+
 	for _, try := range j.Tries {
 		usage := jobs.Usage{CPUSeconds: try.CPUSeconds, MaxRSSBytes: try.MaxRSSBytes, Host: try.Host, Slot: try.Slot}
 		t.Tries = append(t.Tries, jobs.Try{Worker: try.Worker, At: try.At, Secs: try.Seconds, Error: try.Error, Usage: usage})
 	}
+
 	return t
 }
 
@@ -96,6 +105,7 @@ func readSchedule(t *jobs.Task, j *api.Job) {
 	if j.RunAt == nil {
 		return
 	}
+
 	switch j.Delayed {
 	case "", api.DelayedHeld:
 		t.RunAt = *j.RunAt

@@ -144,12 +144,14 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 	}
 	t := taken[0]
 	defer t.Close()
+
 	l := &t.Lease.l
 	leaseCtx, lost := context.WithCancelCause(ctx)
 	var renewer sync.WaitGroup
 	renewer.Go(func() { l.keepAlive(leaseCtx, lost) })
 	defer renewer.Wait()
 	defer lost(nil)
+
 	stopTimeout := l.failAfter(ctx, &t.Leased, lost)
 	defer stopTimeout() // in case do panics
 	output, err := runToSpool(leaseCtx, t.input, t.Leased, do)
@@ -159,6 +161,7 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 		}
 		return true, reportErr
 	}
+
 	switch {
 	case err == nil:
 		defer output.Close()
@@ -174,6 +177,7 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 	case isLocalFault(err):
 		return true, errors.Join(err, SendReport(leaseCtx, func() error { return l.release(ctx) }))
 	}
+
 	logFailure(ctx, slog.Default(), &t.Leased, err)
 	return true, SendReport(leaseCtx, func() error { return l.fail(ctx, err) })
 }
@@ -185,6 +189,7 @@ func (l *lease) failAfter(ctx context.Context, job *Leased, cancel context.Cance
 	if timeout == 0 {
 		return func() (bool, error) { return false, nil }
 	}
+
 	reported := make(chan error, 1)
 	timer := time.AfterFunc(timeout, func() {
 		cause := timeoutError(timeout)
@@ -192,6 +197,7 @@ func (l *lease) failAfter(ctx context.Context, job *Leased, cancel context.Cance
 		logFailure(ctx, slog.Default(), job, cause)
 		reported <- SendReport(ctx, func() error { return l.fail(ctx, cause) })
 	})
+
 	return sync.OnceValues(func() (bool, error) {
 		if timer.Stop() {
 			return false, nil
@@ -249,6 +255,7 @@ func (c *Client) takeJobs(ctx context.Context, kind string, o WorkOptions, n int
 	if o.Worker == "" && !c.usesEnrolment() { // an enrolled worker has the name in its credential
 		o.Worker = defaultWorkerName()
 	}
+
 	var batch api.LeaseBatch
 	input, head, err := c.requestLease(ctx, kind, o, n, &batch)
 	if workloop.IsOutage(err) {
@@ -257,6 +264,7 @@ func (c *Client) takeJobs(ctx context.Context, kind string, o WorkOptions, n int
 	if err != nil {
 		return nil, false, err
 	}
+
 	if input != nil {
 		t := &Taken{Lease: &Lease{newLease(c, head.Get(api.HeaderLease), o.Lease)}, input: input}
 		if err = c.verify(head, input.sum, jobs.Value{}, "the input of job "+head.Get(api.HeaderJob)); err == nil {
@@ -268,6 +276,7 @@ func (c *Client) takeJobs(ctx context.Context, kind string, o WorkOptions, n int
 		t, invalid := c.decodeBatchJob(&batch.Jobs[i], o.Lease)
 		taken, err = append(taken, t), cmp.Or(err, invalid)
 	}
+
 	if err != nil {
 		for _, t := range taken {
 			t.Close()
@@ -276,6 +285,7 @@ func (c *Client) takeJobs(ctx context.Context, kind string, o WorkOptions, n int
 		}
 		return nil, true, err
 	}
+
 	if len(taken) == 0 && o.Wait > 0 {
 		c.rotateNode()
 	}

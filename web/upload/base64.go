@@ -40,6 +40,7 @@ func (d *base64Decoder) write(p []byte) (ok bool, err error) {
 	if d.data.invalidErr != nil {
 		return false, nil
 	}
+
 	for d.carryLen > 0 && len(p) > 0 {
 		if p[0] < 0x20 {
 			d.reject()
@@ -54,6 +55,7 @@ func (d *base64Decoder) write(p []byte) (ok bool, err error) {
 			}
 		}
 	}
+
 	whole := len(p) &^ 3
 	rest := p[whole:]
 	for p = p[:whole]; len(p) > 0; {
@@ -63,6 +65,7 @@ func (d *base64Decoder) write(p []byte) (ok bool, err error) {
 		}
 		p = p[n:]
 	}
+
 	for _, c := range rest {
 		if c < 0x20 {
 			d.reject()
@@ -71,6 +74,7 @@ func (d *base64Decoder) write(p []byte) (ok bool, err error) {
 		d.carry[d.carryLen] = c
 		d.carryLen++
 	}
+
 	return true, nil
 }
 

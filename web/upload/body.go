@@ -121,9 +121,11 @@ func (b *Body) Read(p []byte) (int, error) {
 	if b.err != nil {
 		return 0, b.err
 	}
+
 	now := time.Now()
 	b.updateDeadline(now)
 	n, err := b.r.Read(p)
+
 	if b.n < int64(len(b.head)) {
 		copy(b.head[b.n:], p[:n])
 	}
@@ -139,6 +141,7 @@ func (b *Body) Read(p []byte) (int, error) {
 			b.throttle(wait)
 		}
 	}
+
 	switch {
 	case b.n > b.max:
 		b.err = b.tooLarge()
@@ -185,6 +188,7 @@ func (b *Body) updateDeadline(now time.Time) {
 		return
 	}
 	b.deadlineSetAt = now
+
 	end := now.Add(b.idle)
 	if b.perLine {
 		end = now.Add(b.idle - b.waited) // only time blocked in Read counts
@@ -194,6 +198,7 @@ func (b *Body) updateDeadline(now time.Time) {
 			end = due
 		}
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.interrupted {
@@ -214,8 +219,10 @@ func (b *Body) Close() {
 		b.unregister()
 		b.unregister = nil
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.closed {
 		return
 	}
@@ -223,6 +230,7 @@ func (b *Body) Close() {
 	if b.started.IsZero() {
 		return
 	}
+
 	var end time.Time
 	if b.err != io.EOF {
 		end = time.Now().Add(DrainTimeout)
@@ -272,6 +280,7 @@ func (b *Body) clientError(err error) error {
 		if b.pool.stopping.Err() != nil {
 			return context.Cause(b.pool.stopping)
 		}
+
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if b.abortErr != nil {

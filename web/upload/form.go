@@ -36,6 +36,7 @@ func FormOf(r *http.Request) (Form, error) {
 	if v := r.Header["Content-Type"]; len(v) > 0 { // Get would make the name canonical first
 		contentType = v[0]
 	}
+
 	media, _, _ := strings.Cut(contentType, ";")
 	switch media = strings.TrimSpace(media); {
 	case media == "":
@@ -56,6 +57,7 @@ func FormOf(r *http.Request) (Form, error) {
 		}
 		return Form{kind: formData, boundary: boundary}, nil
 	}
+
 	return Form{}, nil
 }
 
@@ -160,6 +162,7 @@ func (b *Body) readURLEncoded(d *Data, buf []byte) error {
 			return err
 		}
 		n += m
+
 		if bytes.HasPrefix(buf[:n], []byte(dataFieldPrefix)) {
 			return b.copyToDecoder(buf, n, &urlForm{d: d})
 		}
@@ -168,6 +171,7 @@ func (b *Body) readURLEncoded(d *Data, buf []byte) error {
 			break
 		}
 	}
+
 	if isForm(buf[:n], complete) {
 		return b.copyToDecoder(buf, n, &urlForm{d: d, strict: true})
 	}
@@ -200,6 +204,7 @@ func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 	br := partReaders.Get().(*bufio.Reader)
 	br.Reset(b)
 	defer func() { br.Reset(nil); partReaders.Put(br) }()
+
 	readError := func(err error) error {
 		switch {
 		case b.err != nil && b.err != io.EOF:
@@ -209,6 +214,7 @@ func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 		}
 		return jobs.Errorf(jobs.CodeMalformed, "multipart/form-data: the body is malformed after %d bytes: a part or the closing boundary is missing", b.n)
 	}
+
 	parts := multipart.NewReader(br, boundary)
 	for {
 		part, err := parts.NextRawPart()
@@ -218,6 +224,7 @@ func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 		if err != nil {
 			return readError(err)
 		}
+
 		disposition, params, err := mime.ParseMediaType(part.Header.Get("Content-Disposition"))
 		if err != nil || disposition != "form-data" {
 			continue
@@ -230,11 +237,13 @@ func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 			d.addField(name[:min(len(name), maxFieldBytes)], string(value))
 			continue
 		}
+
 		_, isFile := params["filename"]
 		d.begin(isFile)
 		if d.store != nil {
 			d.name = part.FileName()
 		}
+
 		for {
 			n, err := part.Read(buf)
 			if err := d.write(buf[:n]); err != nil {
@@ -248,6 +257,7 @@ func (b *Body) readMultipart(boundary string, d *Data, buf []byte) error {
 			}
 		}
 	}
+
 	for { // discard the epilogue, but detect a truncated body
 		if _, err := br.Discard(largeBufferSize); err == io.EOF {
 			return nil

@@ -161,6 +161,7 @@ func (o *Object) scanString(c []byte) int {
 		if e := bytes.IndexByte(c[:n], '\\'); e >= 0 {
 			n = e
 		}
+
 		if ok, err := o.data.write(c[:n]); err != nil {
 			o.err = err
 			return n
@@ -178,6 +179,7 @@ func (o *Object) scanString(c []byte) int {
 		}
 		o.appendText(c[:n])
 	}
+
 	if n == len(c) {
 		return n
 	}
@@ -259,6 +261,7 @@ func (o *Object) step(b byte) {
 		o.err = errUTF16()
 		return
 	}
+
 	switch o.state {
 	case stEscape:
 		o.capture(b)
@@ -358,6 +361,7 @@ func (o *Object) beginValue(b byte) {
 			o.data.reject()
 		}
 	}
+
 	switch {
 	case b == '"':
 		o.state = stString
@@ -501,6 +505,7 @@ func (o *Object) scanNumber(b byte) bool {
 	default:
 		return false
 	}
+
 	o.capture(b)
 	o.state = next
 	return true

@@ -45,6 +45,7 @@ func (f *urlForm) write(p []byte) error {
 			}
 			continue
 		}
+
 		if f.state == urlValue {
 			if c == '%' && i+2 < len(p) {
 				// The whole escape is in this chunk.
@@ -65,6 +66,7 @@ func (f *urlForm) write(p []byte) error {
 				i += 3
 				continue
 			}
+
 			run := i
 			for run < len(p) && !urlSpecial[p[run]] {
 				run++
@@ -79,6 +81,7 @@ func (f *urlForm) write(p []byte) error {
 				continue
 			}
 		}
+
 		i++
 		switch {
 		case c == '%':
@@ -101,6 +104,7 @@ func (f *urlForm) write(p []byte) error {
 			}
 		}
 	}
+
 	return f.flush()
 }
 

@@ -128,6 +128,7 @@ func number[T int | uint16 | uint64](c *codec, name string, v *T, kind presence)
 	if !c.member(name, *v == 0, kind) {
 		return
 	}
+
 	if !c.isDecoding {
 		if *v < 0 {
 			c.b = strconv.AppendInt(c.b, int64(*v), 10)
@@ -136,12 +137,14 @@ func number[T int | uint16 | uint64](c *codec, name string, v *T, kind presence)
 		}
 		return
 	}
+
 	text := c.unread()
 	n := countDigits(text)
 	if !isIntegerPart(text[:n]) || n > 19 { // any number of 19 digits fits in a uint64
 		c.fail()
 		return
 	}
+
 	var u uint64
 	for _, d := range text[:n] {
 		u = 10*u + uint64(d-'0')
@@ -175,10 +178,12 @@ func (c *codec) float(name string, v *float64, kind presence) {
 	if !c.member(name, *v == 0, kind) {
 		return
 	}
+
 	if !c.isDecoding {
 		c.b = strconv.AppendFloat(c.b, *v, 'f', -1, 64)
 		return
 	}
+
 	text := c.unread()
 	minus := 0
 	if len(text) > 0 && text[0] == '-' {
@@ -195,6 +200,7 @@ func (c *codec) float(name string, v *float64, kind presence) {
 		c.fail()
 		return
 	}
+
 	var err error
 	if *v, err = strconv.ParseFloat(string(text[:n]), 64); err != nil {
 		c.fail()

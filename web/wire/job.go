@@ -34,6 +34,7 @@ func JobOf(v jobs.View) api.Job {
 		Purged:           v.Purged,
 		CreatedAt:        v.CreatedAt.UTC(),
 	}
+
 	if v.Rank == jobs.Completed && !v.Purged {
 		j.Value = v.Result.String()
 	}
@@ -54,10 +55,12 @@ func addTask(j *api.Job, v jobs.View) {
 	if v.Rank == jobs.Completed {
 		j.Done = j.Iterations
 	}
+
 	t := v.Task
 	if t == nil {
 		return
 	}
+
 	addDelay(j, v)
 	j.Group = t.Group.Key
 	j.Unique = t.Group.Mode == jobs.Unique
@@ -67,11 +70,13 @@ func addTask(j *api.Job, v jobs.View) {
 	if t.Source != nil && v.Result == (jobs.Value{}) { // a local run does not hash a large output
 		j.Value = ""
 	}
+
 	// Take the number of attempts from the task, because v.Attempts is set only when the job ends.
 	j.InputBytes, j.Attempts = &t.Input.Size, uint32(t.Attempt)
 	if v.Rank == jobs.Completed {
 		j.Progress, j.OutputBytes, j.OutputType = 1, &t.Output.Size, t.OutputType
 	}
+
 	for _, try := range t.Tries {
 		j.ExitCode, j.Signal = parseExit(try.Error)
 		j.RunSeconds, j.Seconds, j.CPUSeconds, j.MaxRSSBytes, j.Host = try.Secs, try.Secs, try.CPUSeconds, try.MaxRSSBytes, try.Host
@@ -80,6 +85,7 @@ func addTask(j *api.Job, v jobs.View) {
 			CPUSeconds: try.CPUSeconds, MaxRSSBytes: try.MaxRSSBytes, Host: try.Host, Slot: try.Slot,
 		})
 	}
+
 	j.Run = t.Tags.Run
 	j.Retries = t.Retries
 	if t.Tags.Label != "" {
@@ -105,6 +111,7 @@ func addDelay(j *api.Job, v jobs.View) {
 	case t.Phase == jobs.Paused:
 		j.Delayed, at = api.DelayedRetry, t.Due
 	}
+
 	if !at.IsZero() {
 		j.RunAt = new(at.UTC().Truncate(time.Microsecond))
 	}

@@ -58,6 +58,7 @@ func ParseUsages(header string) (Usages, error) {
 	if header == "" {
 		return nil, nil
 	}
+
 	var all Usages
 	host := ""
 	for item := range strings.SplitSeq(header, ",") {
@@ -65,6 +66,7 @@ func ParseUsages(header string) (Usages, error) {
 			all = append(all, jobs.Usage{})
 			continue
 		}
+
 		var numbers [3]uint64
 		rest, hasMore := item, true
 		for i, limit := range [...]uint64{maxExactInteger, maxExactInteger, jobs.MaxSlot} {
@@ -78,14 +80,17 @@ func ParseUsages(header string) (Usages, error) {
 				return nil, errUsage(item, "%q is not a whole number from 0 to %d", jobs.Clip(text), limit)
 			}
 		}
+
 		if hasMore {
 			var err error
 			if host, err = url.PathUnescape(rest); err != nil || host != jobs.CleanHost(host) {
 				return nil, errUsage(item, "the host is not percent-encoded text of at most %d bytes", jobs.MaxHostBytes)
 			}
 		}
+
 		all = append(all, jobs.Usage{CPUSeconds: float64(numbers[0]) / 1e6, MaxRSSBytes: int64(numbers[1]), Slot: int(numbers[2]), Host: host})
 	}
+
 	return all, nil
 }
 
