@@ -28,8 +28,10 @@ func (r *Recorder) writeTarget(j *Job, x *execution) (err error) {
 	if j.Record.Sum, err = r.digester.sum(x); err != nil {
 		return err
 	}
+
 	j.attempts.targetBefore = nil // the file is about to change
 	j.Record.Output = journal.Blob{Size: size}
+
 	// isCopied: the journal or the node gets a copy of the output. wasSpilled: the output was too large for memory, and is
 	// already in the target's temporary file.
 	isCopied, wasSpilled := size <= r.maxCopy, t.IsOpen()
@@ -38,20 +40,24 @@ func (r *Recorder) writeTarget(j *Job, x *execution) (err error) {
 			return err
 		}
 	}
+
 	if !wasSpilled {
 		err = fillTarget(t, x.Output)
 	}
+
 	// An old target that equals the new output needs no backup. That happens when a power cut loses a job's last record.
 	if err == nil && x.verdict.KeepsOldTarget && !t.Has(jobs.Content{Sum: j.Record.Sum, Size: size}) {
 		if err := r.keepOldTarget(j); err != nil {
 			return joberr.Final(err)
 		}
 	}
+
 	if err == nil || isCopied { // the record precedes the rename, so a job whose target exists never runs again
 		if err := r.writeDone(j, x); err != nil {
 			return err
 		}
 	}
+
 	if err == nil {
 		err = t.Commit(!isCopied)
 	}
@@ -63,9 +69,11 @@ func (r *Recorder) writeTarget(j *Job, x *execution) (err error) {
 		r.FailWithoutAttempt(j, err)
 		return joberr.Final(err)
 	}
+
 	if err := r.restampDirectory(j); err != nil {
 		return err
 	}
+
 	if !isCopied {
 		x.Delivered = &jobs.Content{Sum: j.Record.Sum, Size: size}
 	}
@@ -115,11 +123,13 @@ func (r *Recorder) keepOldTarget(j *Job) error {
 func (r *Recorder) SetAside(j *Job) error {
 	names := j.attempts.namesToBackUp
 	j.attempts.namesToBackUp = nil
+
 	for _, name := range names {
 		if (returnMatcher{r.tracker}).mayBeForeign(j.JobSpec, name) {
 			r.resultWarnings.warn(fmt.Sprintf("%s: an attempt that may have begun %s was cut off, so the job runs again; left the file in place, since it may be another program's", j.Name, name))
 			continue
 		}
+
 		backup := backupName(name)
 		switch err := os.Rename(name, backup); {
 		case errors.Is(err, fs.ErrNotExist): // another job with the same pattern has already renamed it
@@ -129,6 +139,7 @@ func (r *Recorder) SetAside(j *Job) error {
 			r.resultWarnings.warn(fmt.Sprintf("%s: an attempt that began %s was cut off, so the job runs again; kept the old file as %s", j.Name, name, backup))
 		}
 	}
+
 	return nil
 }
 
@@ -167,18 +178,21 @@ func (r *Recorder) ProtectTarget(j *Job, content jobs.Content) error {
 	if j.Target == nil || j.Record.WroteTarget || !j.Record.Target.Exists() {
 		return nil
 	}
+
 	if j.Target.Has(content) {
 		if j.Origin == FromWorker {
 			_ = os.Chtimes(j.Target.Name, time.Time{}, time.Now()) // with the old mtime, --update would run the job again
 		}
 		return nil
 	}
+
 	e, v := rules.Evidence{Name: j.Name, Result: new(exec.Result)}, rules.Verdict{}
 	r.gatherTarget(j, &e)
 	v.JudgeTarget(&e, content.Size)
 	for _, text := range v.Warnings {
 		r.resultWarnings.warn(text)
 	}
+
 	j.Record.WroteTarget = v.Placement == rules.InTarget
 	if v.KeepsOldTarget {
 		return r.keepOldTarget(j)

@@ -59,6 +59,7 @@ func (p *Planner) reuseQuickly(j *Job) (isReused, isDone bool) {
 	if last == nil || last.State != journal.Done {
 		return false, false
 	}
+
 	isDir := func(f journal.File) bool { return f.Stamp.IsDir }
 	if j.invalid != nil || last.Input.IsDir || slices.ContainsFunc(last.Files, isDir) {
 		return false, true
@@ -66,6 +67,7 @@ func (p *Planner) reuseQuickly(j *Job) (isReused, isDone bool) {
 	if last.IsFile && !last.Input.HasSameMetadata(p.stamper.statInput(j.JobSpec)) { // inputs that were not files are checked by namesNewFile
 		return false, true
 	}
+
 	f := p.gatherFacts(j, last, last.Input)
 	f.Files = p.stamper.statFiles(j.JobSpec, last.Input)
 	for i, now := range f.Files {
@@ -76,10 +78,12 @@ func (p *Planner) reuseQuickly(j *Job) (isReused, isDone bool) {
 			return false, true // deciding may require hashing the file
 		}
 	}
+
 	d := rules.Plan(f)
 	if d.Reason != rules.Reuse || p.restoreQuoting(j, last) != nil {
 		return false, true
 	}
+
 	p.checkAdopted(j, last)
 	j.reuseRecord(last)
 	j.unwatched = d.Unwatched
@@ -183,12 +187,14 @@ func (p *Planner) readFacts(ctx context.Context, j *Job, last *journal.Record) (
 	if last != nil {
 		known = *last
 	}
+
 	var input journal.Stamp
 	if last != nil || j.Input.IsFile || p.cfg.Shared || p.cfg.Key != "" {
 		if input, err = p.Stamp(ctx, j, known.Input); err != nil {
 			return f, err
 		}
 	}
+
 	f = p.gatherFacts(j, last, input)
 	f.Files = p.stamper.stampFiles(j.JobSpec, input, known.Files)
 	if p.cfg.Update && !p.cfg.Fresh {
@@ -197,6 +203,7 @@ func (p *Planner) readFacts(ctx context.Context, j *Job, last *journal.Record) (
 	if j.Target != nil && j.Target.LinkErr != nil && !p.source.hasMadeLink(j.Target.Name) {
 		f.LinkErr = j.Target.LinkErr
 	}
+
 	return f, nil
 }
 
@@ -298,11 +305,13 @@ func (p *Planner) newRecord(j *Job, f rules.Facts, d rules.Decision) (*journal.R
 		}
 		return nil, err
 	}
+
 	r := &journal.Record{
 		Job: j.Hash, State: journal.Claimed, Revision: 1, Name: j.Name, IsFile: j.Input.IsFile || f.Input.Exists(),
 		Generation: d.Generation, Recipe: f.Recipe, Input: f.Input, Files: f.Files, HasFiles: p.policy.TracksFiles,
 	}
 	p.assignKey(j, r, version)
+
 	hasChanged := d.Reason == rules.InputChanged || d.Reason == rules.CommandChanged
 	if p.cfg.Key != "" && hasChanged {
 		p.findEarlierVersion(j, r, f, version)
@@ -314,14 +323,17 @@ func (p *Planner) newRecord(j *Job, f rules.Facts, d rules.Decision) (*journal.R
 			p.rekeyOnConflict(j, r, f, version)
 		}
 	}
+
 	for p.cancelled[r.ID] && p.ledger.past.WasCancelled && p.cfg.Key == "" { // the user has cancelled the run, and now resumes it
 		r.Generation++
 		p.assignKey(j, r, version)
 	}
+
 	r.HasGrown = f.Update != nil && f.Update.Last != nil && f.Update.Last.HasGrown
 	if last == nil {
 		return r, nil
 	}
+
 	r.Revision, r.HasGrown = last.Revision+1, r.HasGrown || last.HasGrown
 	if last.InputChange.HasChanged() { // a file recorded as Written may be the input that changed
 		r.Files = p.stamper.stampFiles(j.JobSpec, f.Input, nil)
@@ -351,14 +363,17 @@ func (p *Planner) keyVersion(j *Job, now journal.Stamp) ([]string, error) {
 	if !j.Input.IsFile {
 		return nil, nil
 	}
+
 	info, err := p.command.checkInput(j.JobSpec)
 	if err != nil {
 		return nil, err
 	}
+
 	size := info.Size()
 	if now.Sum == "" {
 		return []string{strconv.FormatInt(size, 10), strconv.FormatInt(info.ModTime().UnixNano(), 10)}, nil
 	}
+
 	if info.IsDir() {
 		size = 0 // a directory's size depends on the file system
 	}
@@ -372,6 +387,7 @@ func (p *Planner) claim(ctx context.Context, j *Job, r *journal.Record) error {
 	if p.cfg.Node != "" && p.cfg.Key != "" {
 		return nil
 	}
+
 	claim := journal.Record{Job: r.Job, ID: r.ID, State: journal.Claimed, Revision: r.Revision}
 	if p.cfg.Node == "" {
 		claim.Name = j.Name
@@ -379,6 +395,7 @@ func (p *Planner) claim(ctx context.Context, j *Job, r *journal.Record) error {
 		claim.OutputName = j.OutputName()
 		claim.Args = j.Args[min(1, len(j.Args)):]
 	}
+
 	err := p.ledger.reserve(func(runJournal *journal.Journal) error { return runJournal.Claim(claim) })
 	if busy, ok := errors.AsType[*journal.BusyError](err); ok {
 		return cmp.Or(p.awaitRelease(ctx, j, r.ID, busy.Holder), errPlanAgain)

@@ -49,11 +49,13 @@ func (p *Printer) endAttempt(j *Job, x *execution, isLast bool) error {
 	if x.Err == nil && !p.policy.PrintsInOrder {
 		j.stage = printed
 	}
+
 	if f, ok := errors.AsType[*exec.Failure](x.Err); ok {
 		log := journal.Identity(string(f.Stderr), strconv.FormatInt(x.stderr.spool.Size(), 10))
 		x.IsRepetition = log == j.attempts.log
 		j.attempts.log = log
 	}
+
 	err := p.sink.End(&x.Execution)
 	if warning := x.Warning(); warning != "" {
 		if len(x.Killed) > 0 || x.HasSurvivor {
@@ -61,6 +63,7 @@ func (p *Printer) endAttempt(j *Job, x *execution, isLast bool) error {
 		}
 		p.resultWarnings.warn(j.Name + ": " + warning)
 	}
+
 	if p.cfg.JobLog != nil && isLast {
 		err = errors.Join(err, p.cfg.JobLog.Write(x.LogEntry()))
 	}
@@ -104,20 +107,24 @@ func (p *Printer) endJob(j *Job) {
 	if j.stage != pending {
 		return
 	}
+
 	p.markReported(j, j.err == nil)
 	try := j.LastTry
 	if try.Secs > 0 {
 		p.tally.notePeaks(j, try.Secs, try.Usage)
 	}
+
 	wasDone := j.Origin == FromEarlier && j.err == nil
 	if wasDone || p.cfg.Detach {
 		return
 	}
+
 	x := Execution{Input: j.Input, Result: &exec.Result{Start: time.Now()}, Err: j.err}
 	var err error
 	if j.err != nil {
 		err = p.sink.End(&x)
 	}
+
 	if p.cfg.JobLog != nil {
 		entry := x.LogEntry()
 		entry.Command, entry.Received = p.command.shellLine(j.JobSpec), j.Bytes

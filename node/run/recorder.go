@@ -79,11 +79,13 @@ func (r *Recorder) start(j *Job) error {
 	if err := r.SetAside(j); err != nil {
 		return joberr.Final(err)
 	}
+
 	last := j.Record
 	input := r.stamper.statInput(j.JobSpec)
 	if input.HasSameMetadata(last.Input) {
 		input = last.Input // keep the earlier stamp, which may include the content's hash
 	}
+
 	j.Origin = FromAttempt
 	j.Record = &journal.Record{
 		Job: last.Job, Revision: last.Revision, Name: j.Name, IsFile: j.Input.IsFile || input.Exists(),
@@ -91,6 +93,7 @@ func (r *Recorder) start(j *Job) error {
 		Files: r.stamper.stampFiles(j.JobSpec, input, last.Files), HasFiles: r.policy.TracksFiles, HasGrown: last.HasGrown,
 		Attempt: jobs.Try{Worker: r.cfg.Worker, At: time.Now(), Usage: jobs.Usage{Host: j.Slot.Hostname(), Slot: j.Slot.Index + 1}},
 	}
+
 	if j.Target != nil {
 		if j.attempts.targetBefore == nil {
 			j.attempts.targetBefore = new(journal.Stat(j.Target.Name))
@@ -100,6 +103,7 @@ func (r *Recorder) start(j *Job) error {
 	if j.attempts.returnsBefore == nil {
 		j.attempts.returnsBefore = statReturns(j.JobSpec)
 	}
+
 	if j.attempts.isOutputCell == nil && len(j.Record.Files) > 0 {
 		j.attempts.isOutputCell = r.tracker.findOutputCells(j)
 	}
@@ -107,6 +111,7 @@ func (r *Recorder) start(j *Job) error {
 		j.attempts.inodes = inodesOf(j.JobSpec)
 		maps.DeleteFunc(j.attempts.inodes, func(name string, _ uint64) bool { return j.attempts.isOutputCell[name] })
 	}
+
 	r.prepareArrivals(j)
 	r.tracker.baseline.suspend()
 	if err := r.Write(j, journal.Started); err != nil {
@@ -135,6 +140,7 @@ func (r *Recorder) prepareArrivals(j *Job) {
 // judgeAttempt applies rules.Judge to a finished attempt, and sets the attempt's verdict and error.
 func (r *Recorder) judgeAttempt(j *Job, x *execution) {
 	r.tracker.recordChangedFiles()
+
 	e, record := r.gatherEvidence(j, x), j.Record
 	v := rules.Judge(e)
 	x.verdict, x.Err = v, v.Err
@@ -142,6 +148,7 @@ func (r *Recorder) judgeAttempt(j *Job, x *execution) {
 	if x.Err != nil {
 		return
 	}
+
 	record.Files, record.HasGrown = v.Files, v.HasMissedInput
 	if !v.HasMissedInput {
 		record.Input = e.InputAfter
@@ -150,14 +157,17 @@ func (r *Recorder) judgeAttempt(j *Job, x *execution) {
 	if record.WroteTarget {
 		r.writesTargets.Store(true)
 	}
+
 	if !r.policy.TracksFiles {
 		return
 	}
+
 	record.LostFiles = x.Changed
 	RemoveReturned(j.JobSpec, e.Salvaged)
 	for _, text := range v.Warnings {
 		r.resultWarnings.warn(text)
 	}
+
 	j.attempts.hasReplacedInput = v.HasReplacedInput
 	if len(v.Doubts) == 0 { // a new doubt replaces the old ones
 		j.attempts.inheritedDoubts = doubtHistory{r.tracker}.findInheritedDoubts(j, v.Placement)
@@ -275,10 +285,12 @@ func (r *Recorder) writeDone(j *Job, x *execution) error {
 	if isIrreversible && x.StdoutSize <= maxInlineOutput {
 		j.Record.Inline = bytes.Clone(x.Output.Bytes)
 	}
+
 	if x.verdict.Placement == rules.ToTarget && len(j.Record.Doubts) > 0 {
 		size, mtime := j.Target.StatTemporary()
 		j.Record.Doubts = restampDoubts(j.Record.Doubts, j.Target.Name, journal.Stamp{Size: size, Mtime: mtime})
 	}
+
 	err := r.tracker.endDone(j)
 	if err == nil {
 		err = r.storeLog(j, x.Result.Stderr)

@@ -75,10 +75,12 @@ func (b *resultTracker) describeJob(j *JobSpec) *journal.Attempt {
 	if len(record.Fields) == 1 {
 		record.Text = ""
 	}
+
 	words := b.command.Parsed.Words(record)
 	if !b.command.IsInputInArgs && !j.Input.IsFile { // the program reads the text itself
 		words = append(words, j.Name)
 	}
+
 	line, expanded := journal.Digest(record.Fields...), journal.Digest(words...)
 	a := &journal.Attempt{Author: b.currentAuthor(), Job: j.Hash, Line: journal.Hash(line[:]), Words: journal.Hash(expanded[:]), IsFile: j.Input.IsFile}
 	for _, p := range j.Returns {
@@ -87,6 +89,7 @@ func (b *resultTracker) describeJob(j *JobSpec) *journal.Attempt {
 	if j.Target != nil {
 		a.Patterns = append(a.Patterns, fileglob.Escape(b.dir.resultName(j.Target.Name)))
 	}
+
 	return a
 }
 
@@ -108,6 +111,7 @@ func (b *resultTracker) listInputs(j *JobSpec, input journal.Stamp, files []jour
 			matched[i].Role = journal.Written
 		}
 	}
+
 	for _, f := range slices.Concat([]journal.File{{Name: j.Name, Stamp: input}}, matched, files) {
 		if f.Role == journal.Expansions && f.Name != "" { // every release that recorded attempts had the first separator's files
 			inputs = append(inputs, f)
@@ -116,12 +120,14 @@ func (b *resultTracker) listInputs(j *JobSpec, input journal.Stamp, files []jour
 		if !f.Stamp.Exists() || f.Stamp.Size < 0 || f.Role == journal.Returned {
 			continue
 		}
+
 		stamp := journal.Stamp{Size: f.Stamp.Size, Mtime: f.Stamp.Mtime}
 		if f.Stamp.IsDir {
 			stamp = journal.Stamp{Sum: b.hashTree(j, f.Name)}
 		}
 		inputs = append(inputs, journal.File{Name: b.dir.resolveName(f.Name), Stamp: stamp, Role: f.Role})
 	}
+
 	return inputs
 }
 
@@ -228,22 +234,26 @@ func (b *resultTracker) appendUnfinished(j *Job, a *journal.Attempt) {
 			files = append(files, journal.File{Name: name, Stamp: journal.Stat(name), Role: journal.Salvaged})
 		}
 	}
+
 	b.recordChangedFiles()
 	a.State = journal.Failed
 	a.Author = b.currentAuthor()
 	a.Ctime = latestCtime(files)
+
 	before := stampsByName(listPriorResults(j))
 	j.attempts.leftByFailure = nil
 	for _, f := range files {
 		if !f.Stamp.Exists() || f.Stamp == before[f.Name] || len(a.Files) == rules.MaxRecordedResults {
 			continue
 		}
+
 		name := b.dir.resultName(f.Name)
 		a.Files = append(a.Files, journal.File{Name: name, Stamp: f.Stamp, Role: f.Role})
 		if !a.IsShared || rules.NamesExactly(a, name) { // otherwise a concurrent job may have written it
 			j.attempts.leftByFailure = append(j.attempts.leftByFailure, f)
 		}
 	}
+
 	_ = b.append(a) // an error stops the run
 }
 
@@ -302,6 +312,7 @@ func (b *resultTracker) noteDelivered(j *Job) error {
 	if err := restoreDoubtedMtime(j); err != nil {
 		return err
 	}
+
 	record := j.Record
 	a := b.newAttempt(j, journal.Done)
 	a.InputChange, a.Doubts = record.InputChange, record.Doubts
@@ -312,12 +323,14 @@ func (b *resultTracker) noteDelivered(j *Job) error {
 	if j.unwatched != nil { // a.Inputs gets that input's present stamp, which would hide the doubt from --update
 		a.Doubts = append(slices.Clip(a.Doubts), journal.Doubt{Kind: journal.Unwatched, Files: []journal.File{target}})
 	}
+
 	input, files := record.Input, record.Files
 	if j.Origin == FromEarlier { // under --key, the files may have been touched since
 		input = b.stamper.statInput(j.JobSpec)
 		files = b.stamper.stampFiles(j.JobSpec, input, record.Files)
 	}
 	a.Inputs = b.listInputs(j.JobSpec, input, files)
+
 	a.Files = []journal.File{{Name: b.dir.resultName(j.Target.Name), Stamp: target.Stamp, Role: journal.Written}}
 	for _, f := range record.Files {
 		if f.Role == journal.Returned {
@@ -325,11 +338,13 @@ func (b *resultTracker) noteDelivered(j *Job) error {
 			a.Files = append(a.Files, f)
 		}
 	}
+
 	if source := record.Source; source != nil && source.Invocation != nil && source.Invocation.Version != b.version.hash {
 		author := *a.Author
 		author.Programs = source.Invocation.Programs
 		a.Author = &author
 	}
+
 	return b.append(a)
 }
 

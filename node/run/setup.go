@@ -45,6 +45,7 @@ func newSetup(cfg Config) (*setup, error) {
 	if err := s.chooseFrontend(); err != nil {
 		return nil, err
 	}
+
 	if cfg.Halt.Percent > 0 && !cfg.Inputs.IsRepeatable() {
 		return nil, errors.New("--halt with a percentage needs the number of inputs, which a stream does not have; save the list to a file, or give a number of jobs")
 	}
@@ -60,18 +61,21 @@ func newSetup(cfg Config) (*setup, error) {
 	if err := jobs.CheckKind("flag", s.cfg.Kind); err != nil {
 		return nil, err
 	}
+
 	if dirErr != nil {
 		if s.policy.TracksFiles {
 			return nil, fmt.Errorf("find the current directory: %w", dirErr)
 		}
 		s.dir.Path = os.Getenv("PWD") // without TracksFiles, the path serves only to identify the run
 	}
+
 	if s.cfg.State != "" && s.policy.TracksFiles {
 		s.allResults = journal.OpenResults(s.cfg.State, s.dir.Path)
 	}
 	if s.cfg.Out != "" || len(s.cfg.Return) > 0 {
 		s.results = s.allResults
 	}
+
 	s.source = &jobSource{cfg: s.cfg, dir: s.dir, command: s.command, front: s.front, results: s.results}
 	s.fingerprintCommand()
 	return s, nil
@@ -87,12 +91,14 @@ func (s *setup) chooseFrontend() error {
 		s.localSlot = &localSlot{s.cfg, s.policy, f.Environ}
 		return nil
 	}
+
 	front, err := newCommandFrontend(s.cfg, s.dir, s.command, s.resultWarnings)
 	s.policy = new(runPolicy(s.cfg))
 	s.front = front
 	s.sink = newTextSink(s.cfg)
 	s.command.IsInputInArgs = s.command.Parsed.NamesInput()
 	s.protected = []string{front.path}
+
 	environ := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		isPerSlot := len(s.cfg.GPUs) > 0 && strings.HasPrefix(v, gpu.Variable+"=")
 		return isPerSlot || strings.HasPrefix(v, "WORKMANAGER_")

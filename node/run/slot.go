@@ -60,10 +60,12 @@ func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *exec.Result
 			err = fmt.Errorf("read the input: %w", readErr)
 		}
 	}()
+
 	checkStdin, err := a.WatchStdin(stdin)
 	if err != nil {
 		return nil, err
 	}
+
 	spec := exec.Spec{
 		Command: command.Command{
 			Path: a.Path, Args: a.Args, Env: s.environ, ExtraEnv: a.Env, Dir: a.Dir, Stdin: stdin, WaitChildren: s.cfg.WaitChildren,
@@ -72,6 +74,7 @@ func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *exec.Result
 		},
 		Timeout: s.cfg.Timeout, MaxOutput: a.MaxOutput, TempDir: s.cfg.TempDir, KeepFailedOutput: s.policy.PrintsFailedOutput,
 	}
+
 	result, err = s.cfg.Executor.Execute(ctx, spec)
 	if err == nil {
 		if err = checkStdin(); err != nil {
@@ -91,6 +94,7 @@ func (a Attempt) WatchStdin(f *os.File) (check func() error, _ error) {
 	if a.StdinFile == "" {
 		return unwatched, nil
 	}
+
 	before, err := f.Stat()
 	if err != nil {
 		return nil, fmt.Errorf("read the input: %w", err)
@@ -98,6 +102,7 @@ func (a Attempt) WatchStdin(f *os.File) (check func() error, _ error) {
 	if !before.Mode().IsRegular() {
 		return unwatched, nil
 	}
+
 	sum := checksumEnds(f, before.Size())
 	return func() error {
 		after, err := f.Stat()
@@ -154,6 +159,7 @@ func openStdin(a Attempt) (*os.File, func() error, error) {
 	case len(a.StdinText) > minPipeBuffer:
 		return feedPipe(strings.NewReader(a.StdinText))
 	}
+
 	r, w, err := command.Pipe()
 	if err != nil {
 		return nil, nil, err
@@ -171,17 +177,20 @@ func feedPipe(data io.WriterTo) (*os.File, func() error, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	written := make(chan error, 1)
 	go func() {
 		_, err := data.WriteTo(w)
 		_ = w.Close() // a pipe has nothing to flush
 		written <- err
 	}()
+
 	return r, func() error {
 		_ = w.Close() // unblocks the goroutine if the program has not read all of stdin
 		if s, ok := data.(interrupter); ok {
 			s.Interrupt()
 		}
+
 		err := <-written
 		if errors.Is(err, os.ErrClosed) {
 			err = nil

@@ -55,21 +55,25 @@ func (s *slots) attempt(ctx context.Context, j *Job, rule rules.Retry) (_ *exec.
 			s.release(j)
 		}
 	}()
+
 	x, err := s.executeOnce(ctx, j, rule)
 	for err == errRepeat {
 		s.recorder.tracker.endUnfinished(j)
 		x, err = s.executeOnce(ctx, j, rule)
 	}
+
 	if err == nil && x.verdict.Placement == rules.ToTarget {
 		if !x.verdict.HasChangedInput { // a job that changed its input keeps the slot until its record is durable
 			s.release(j)
 		}
 		err = s.recorder.writeTarget(j, x)
 	}
+
 	s.recorder.tracker.endUnfinished(j)
 	if j.Target != nil {
 		j.Target.Discard()
 	}
+
 	if x == nil {
 		return nil, err
 	}
@@ -141,6 +145,7 @@ func (s *slots) acquire(ctx context.Context, j *Job) (_ context.Context, done fu
 		}
 		j.request = s.pool.Request(j.Claim)
 	}
+
 	if j.Slot == nil {
 		j.Slot, err = s.pool.Await(ctx, j.request)
 		j.request = nil
@@ -148,6 +153,7 @@ func (s *slots) acquire(ctx context.Context, j *Job) (_ context.Context, done fu
 			return nil, nil, err
 		}
 	}
+
 	if s.cfg.Hosts != nil {
 		s.awaitCancellation(ctx)
 	}
@@ -179,6 +185,7 @@ func (s *slots) release(j *Job) {
 func (s *slots) launch(ctx context.Context, j *Job) *execution {
 	s.cfg.Observer.Started(j.Input)
 	defer s.cfg.Observer.Stopped(j.Input)
+
 	began := time.Now()
 	x := &execution{Execution: Execution{Input: j.Input, Slot: j.Slot.Number}, stderr: logSpool{spool: output.Spool{Dir: s.cfg.TempDir}}}
 	if s.cfg.Hosts != nil {
@@ -187,6 +194,7 @@ func (s *slots) launch(ctx context.Context, j *Job) *execution {
 		}
 		j.onHosts.Begin()
 	}
+
 	isLocal := j.Slot.Host == nil
 	if !isLocal {
 		x.Host = j.Slot.Name
@@ -198,6 +206,7 @@ func (s *slots) launch(ctx context.Context, j *Job) *execution {
 	if x.Err == nil {
 		s.executeInSlot(ctx, j, x)
 	}
+
 	elapsed := time.Since(began)
 	if x.Err == nil && isLocal { // hosts do this check themselves
 		if p := new(fileglob.Finder).Unmatched(".", j.Returns); p != nil {
@@ -205,17 +214,20 @@ func (s *slots) launch(ctx context.Context, j *Job) *execution {
 			x.Result.Close()
 		}
 	}
+
 	if x.Result == nil { // no program was started
 		x.Result = &exec.Result{Start: began}
 	}
 	x.Usage.Host, x.Usage.Slot = j.Slot.Hostname(), j.Slot.Index+1
 	x.openStreams()
+
 	if s.cfg.Hosts != nil {
 		if x.Err != nil {
 			s.awaitCancellation(ctx)
 		}
 		x.Err = j.onHosts.End(ctx, &x.Execution, elapsed)
 	}
+
 	return x
 }
 
@@ -245,6 +257,7 @@ func (s *slots) connectStreams(j *Job, x *execution) Attempt {
 	if stderr != nil {
 		a.Stderr = stderr
 	}
+
 	switch {
 	case s.command.IsInputInArgs:
 	case j.Input.IsFile:
@@ -253,9 +266,11 @@ func (s *slots) connectStreams(j *Job, x *execution) Attempt {
 	default:
 		a.StdinText = j.Name + "\n"
 	}
+
 	if j.Target == nil || s.recorder.maxCopy == unlimited {
 		return a
 	}
+
 	if s.cfg.LiftOutLimit {
 		a.MaxOutput = unlimited
 	}

@@ -83,6 +83,7 @@ func (c *doubtCounter) count(j *Job) {
 	if j.err != nil || j.Record == nil {
 		return
 	}
+
 	job := doubtedJob{position: j.Input.N, name: j.Name, unwatched: j.unwatched}
 	if j.Origin == FromEarlier {
 		job.earlier = rules.StandingDoubts(j.Record.Doubts, journal.Stat)
@@ -90,6 +91,7 @@ func (c *doubtCounter) count(j *Job) {
 		job.earlier = j.attempts.inheritedDoubts
 		job.hasReplacedInput = j.attempts.hasReplacedInput
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch change := j.Record.InputChange; {
@@ -98,6 +100,7 @@ func (c *doubtCounter) count(j *Job) {
 	case change.HasChanged():
 		c.changes[j.Hash] = change
 	}
+
 	delete(c.doubted, j.Hash)
 	if len(job.earlier) > 0 || job.hasReplacedInput || job.unwatched != nil {
 		c.doubted[j.Hash] = job
@@ -122,6 +125,7 @@ func (c *doubtCounter) warn() {
 	if len(c.doubted) == 0 {
 		return
 	}
+
 	editsInPlace := c.editsInPlace()
 	var replaced []string
 	var reused, unwatched []doubtedJob
@@ -138,6 +142,7 @@ func (c *doubtCounter) warn() {
 			unwatched = append(unwatched, job)
 		}
 	}
+
 	if len(replaced) > 0 {
 		c.resultWarnings.warnLast(display.List(replaced) + ": an input changed while its job ran, so the result may be out of date, unless the job made the change itself")
 	}
@@ -296,6 +301,7 @@ func (h doubtHistory) findInheritedDoubts(j *Job, placement rules.Placement) []j
 	if h.tracker.results == nil || len(untouched) == 0 {
 		return nil
 	}
+
 	job := h.tracker.describeJob(j.JobSpec)
 	var doubts []journal.Doubt
 	isSeen := map[*journal.Attempt]bool{nil: true}
@@ -306,5 +312,6 @@ func (h doubtHistory) findInheritedDoubts(j *Job, placement rules.Placement) []j
 		}
 		isSeen[a] = true
 	}
+
 	return rules.StandingDoubts(doubts, func(name string) journal.Stamp { return untouched[name] })
 }

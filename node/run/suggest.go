@@ -43,10 +43,12 @@ func (s *Suggester) Suggest(j *JobSpec, f FailureElsewhere) {
 	if s.inspected.Add(1) > maxInspectedFailures {
 		return
 	}
+
 	dirs := []string{"."}
 	for _, name := range f.Sent { // modules are found next to a script
 		dirs = append(dirs, filepath.Dir(name))
 	}
+
 	reason, _, _ := strings.Cut(f.Reason, "; absolute paths") // cut off our own hint, so its words are not taken for file names
 	text := string(f.Stderr[max(0, len(f.Stderr)-inspectedBytes):]) + "\n" + reason
 	names := slices.DeleteFunc(localFilesIn(text, slices.Compact(dirs)), func(name string) bool {
@@ -57,6 +59,7 @@ func (s *Suggester) Suggest(j *JobSpec, f FailureElsewhere) {
 	if len(names) == 0 {
 		return
 	}
+
 	s.notice.Do(func() {
 		s.observer.Notice(fmt.Sprintf("%s failed on %s, and its stderr names %s, which %s do not have; add --with %s",
 			j.Name, f.Machine, display.List(names), f.Machines, strings.Join(quoteAll(names), " --with ")))
@@ -81,14 +84,17 @@ func localFilesIn(stderr string, dirs []string) (found []string) {
 	quoted := regexp.MustCompile(`'[^'"]+'|"[^'"]+"`)
 	// jobDir matches a job's working directory on a worker or host, at the start of a path.
 	jobDir := regexp.MustCompile(`^.*/(?:workmanager-job-\d+|slot-\d+(?:/_/_/_/job)?)/`)
+
 	for line := range strings.Lines(stderr) {
 		isMissing := missing.MatchString(line)
 		for _, name := range slices.Concat(word.FindAllString(line, -1), quoted.FindAllString(line, -1)) {
 			name = strings.TrimRight(jobDir.ReplaceAllString(strings.Trim(name, `'"`), ""), ".")
+
 			var paths []string
 			if isMissing || strings.ContainsAny(name, "./") {
 				paths = append(paths, name)
 			}
+
 			looksLikeModule := strings.Contains(line, name+"'") || strings.ContainsAny(name, "./")
 			isMissingModule := isMissing && looksLikeModule
 			if isMissingModule || strings.Contains(line, "LoadError") {
@@ -103,6 +109,7 @@ func localFilesIn(stderr string, dirs []string) (found []string) {
 					}
 				}
 			}
+
 			for _, path := range paths {
 				file, err := StatFile(path)
 				if err == nil && CheckPortable(path) == nil && !slices.Contains(found, file.Path) {
@@ -111,5 +118,6 @@ func localFilesIn(stderr string, dirs []string) (found []string) {
 			}
 		}
 	}
+
 	return found
 }

@@ -29,11 +29,13 @@ func (c *updateChecker) readUpdateFacts(j *JobSpec, files []journal.File) *rules
 	job := c.tracker.describeJob(j)
 	job.Inputs = c.tracker.listInputs(j, c.tracker.stamper.statInput(j), files)
 	u := &rules.UpdateFacts{Job: job, Last: c.tracker.results.LastOfJob(job.Line, job.Patterns), Edits: c.tracker.baseline.edits}
+
 	var written []string // the files that the job wrote, according to the run's own journals
 	if u.Last == nil {   // an earlier release may have run the job
 		trace := c.tracker.ledger.traces()[j.Hash]
 		u.HasFailed, written = trace.IsIncomplete, trace.Written
 	}
+
 	groups := statReturns(j)
 	for i, p := range j.Returns {
 		groups[i] = slices.DeleteFunc(groups[i], func(f journal.File) bool {
@@ -41,12 +43,14 @@ func (c *updateChecker) readUpdateFacts(j *JobSpec, files []journal.File) *rules
 		})
 		groups[i] = c.withoutResultsOfOthers(j, p, groups[i], u.Last)
 	}
+
 	if j.Target != nil {
 		groups = append(groups, nil)
 		if now := journal.Stat(j.Target.Name); now.Exists() {
 			groups[len(groups)-1] = []journal.File{{Name: j.Target.Name, Stamp: now}}
 		}
 	}
+
 	matchedInputs := stampsByName(c.tracker.findMatchedInputs(j))
 	files = slices.Clip(files)
 	for _, matches := range groups {
@@ -62,6 +66,7 @@ func (c *updateChecker) readUpdateFacts(j *JobSpec, files []journal.File) *rules
 		}
 		u.Results = append(u.Results, results)
 	}
+
 	u.IsPartMissing = isPartMissing(u)
 	u.NewestInput = c.findNewestInput(j, files, written, u.Last)
 	return u
@@ -87,12 +92,14 @@ func (b *resultTracker) findMatchedInputs(j *JobSpec) (files []journal.File) {
 	if len(j.Returns) == 0 {
 		return nil
 	}
+
 	for _, f := range append(b.front.namedFiles(j), NamedFile{Name: j.Name, MayBeDir: true}) {
 		name := b.dir.Relative(f.Name)
 		i := slices.IndexFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Matches(b.dir.spellLike(name, p.Glob)) })
 		if i < 0 || f.IsRedirection || rules.NamesExactly(b.describeJob(j), b.dir.resultName(name)) {
 			continue
 		}
+
 		name = b.dir.spellLike(name, j.Returns[i].Glob)
 		names := []string{name}
 		if f.MayBeDir && journal.Stat(name).IsDir {
@@ -104,6 +111,7 @@ func (b *resultTracker) findMatchedInputs(j *JobSpec) (files []journal.File) {
 			}
 		}
 	}
+
 	return files
 }
 
@@ -132,6 +140,7 @@ func (c *updateChecker) readResult(j *JobSpec, f journal.File, u *rules.UpdateFa
 	if r.Writer == nil {
 		r.Writer = c.findAcceptance(u, r.File, mayBeShared)
 	}
+
 	switch {
 	case r.Writer == nil:
 	case r.Writer.State == journal.Done:
@@ -143,6 +152,7 @@ func (c *updateChecker) readResult(j *JobSpec, f journal.File, u *rules.UpdateFa
 		isInput := slices.ContainsFunc(j.Input.Fields, func(field string) bool { return c.tracker.dir.resultName(field) == r.Name })
 		r.IsInUse = isInput || c.tracker.results.IsRunning(r.Writer)
 	}
+
 	return r
 }
 
@@ -165,6 +175,7 @@ func isPartMissing(u *rules.UpdateFacts) bool {
 	for _, r := range slices.Concat(u.Results...) {
 		attempts[r.Writer] = true
 	}
+
 	for a := range attempts {
 		if a == nil || a.State != journal.Done || a.Line != u.Job.Line {
 			continue
@@ -176,6 +187,7 @@ func isPartMissing(u *rules.UpdateFacts) bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -187,11 +199,13 @@ func (c *updateChecker) findNewestInput(j *JobSpec, files []journal.File, writte
 			newest = journal.File{Name: name, Stamp: stamp}
 		}
 	}
+
 	if !c.tracker.dir.TouchesResult(j, j.Name) {
 		add(j.Name, c.tracker.stamper.statInput(j))
 	} else if stamp := journal.Stat(j.Name); stamp.IsDir { // the results themselves change the directory
 		add(j.Name, c.findNewestInDir(j))
 	}
+
 	for _, f := range files {
 		isWritten := slices.Contains(written, f.Name)
 		var recorded time.Time
@@ -200,11 +214,13 @@ func (c *updateChecker) findNewestInput(j *JobSpec, files []journal.File, writte
 			was := journal.FindFile(last.Inputs, c.tracker.dir.resolveName(f.Name))
 			isWritten = was != nil && was.Role != journal.Read
 		}
+
 		isInput := f.Role == journal.Read && !isWritten
 		if isInput || c.tracker.baseline.edits.IsEditedAfter(f.Name, recorded) {
 			add(f.Name, f.Stamp)
 		}
 	}
+
 	for _, f := range c.tracker.with {
 		add(f.Name, f.Stamp)
 	}

@@ -30,6 +30,7 @@ func (l withLister) list(ctx context.Context) (inputs, all []string, _ error) {
 			if info.IsDir() {
 				return nil
 			}
+
 			all = append(all, name)
 			if name != root && isOwn == nil {
 				isOwn = l.findOwnFiles(ctx)
@@ -38,6 +39,7 @@ func (l withLister) list(ctx context.Context) (inputs, all []string, _ error) {
 				b.ownOutputs[b.dir.Relative(name)] = true
 				return nil
 			}
+
 			inputs = append(inputs, name)
 			stamp := sizeAndMtime(info)
 			newest = max(newest, stamp.Mtime)
@@ -45,11 +47,14 @@ func (l withLister) list(ctx context.Context) (inputs, all []string, _ error) {
 			parts = append(parts, rel, describeStamp(stamp))
 			return nil
 		})
+
 		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 			return nil, nil, fmt.Errorf("--with %s: %w", pathErr.Path, pathErr.Err)
 		}
+
 		b.with = append(b.with, journal.File{Name: b.dir.resolveName(root), Stamp: journal.Stamp{Mtime: newest, Sum: journal.Identity(parts...)}})
 	}
+
 	return inputs, all, nil
 }
 
@@ -62,6 +67,7 @@ func (l withLister) findOwnFiles(ctx context.Context) func(name string) bool {
 	if name := b.cfg.JobLog.Name(); name != "" {
 		own[b.dir.resultName(name)] = true
 	}
+
 	if b.cfg.Out != "" && b.cfg.Inputs.IsRepeatable() {
 		for j, err := range b.source.jobs(ctx, b.source.newTargets()) {
 			if err == nil && j.Target != nil { // engine.feed gets the same errors and reports them
@@ -69,11 +75,13 @@ func (l withLister) findOwnFiles(ctx context.Context) func(name string) bool {
 			}
 		}
 	}
+
 	for _, trace := range b.ledger.traces() {
 		for _, name := range trace.Written {
 			own[b.dir.resultName(name)] = true
 		}
 	}
+
 	state := output.Resolve(b.dir.Path, b.cfg.State)
 	return func(name string) bool {
 		name = b.dir.resultName(name)

@@ -117,6 +117,7 @@ func openResultTable(name string, keep bool, stdout io.Writer) (*resultTable, er
 	if name == "-"+filepath.Ext(name) {
 		return t, nil
 	}
+
 	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
 	if !keep {
 		flags |= os.O_TRUNC
@@ -125,6 +126,7 @@ func openResultTable(name string, keep bool, stdout io.Writer) (*resultTable, er
 	if err != nil {
 		return nil, fmt.Errorf("--results: %w", err)
 	}
+
 	size, _ := f.Seek(0, io.SeekEnd) // 0 for a pipe
 	t.w = f
 	t.file = f
@@ -140,8 +142,10 @@ func (t *resultTable) write(e joblog.Entry, names, values []string, stdout, stde
 	if err = cmp.Or(outErr, err); err != nil {
 		return fmt.Errorf("--results: %w", err)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.format == ".json" {
 		row := map[string]any{"V": values, "Stdout": out.String(), "Stderr": errOut.String()}
 		for i, value := range e.Values() {
@@ -163,6 +167,7 @@ func (t *resultTable) write(e joblog.Entry, names, values []string, stdout, stde
 		}
 		t.hasHeader, err = true, w.WriteAll(rows)
 	}
+
 	if err != nil {
 		return fmt.Errorf("--results: %w", err)
 	}

@@ -113,13 +113,16 @@ func (d *distributor) add(header, data []byte) error {
 		return nil
 	}
 	data = bytes.Clone(data)
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	defer d.changed.Broadcast()
+
 	if len(d.streams) < d.slots {
 		d.addStream(slices.Concat(header, data))
 		return nil
 	}
+
 	for !d.isClosed && d.has(streamWaiting, streamRunning) {
 		for i := range d.streams {
 			index := (d.next + i) % len(d.streams)
@@ -127,6 +130,7 @@ func (d *distributor) add(header, data []byte) error {
 			if s.state == streamEnded {
 				continue
 			}
+
 			if ok, err := s.offer(data); ok {
 				d.next = index + 1
 				return err
@@ -135,8 +139,10 @@ func (d *distributor) add(header, data []byte) error {
 				break
 			}
 		}
+
 		d.changed.Wait()
 	}
+
 	return errStop
 }
 
@@ -217,25 +223,30 @@ func (s *jobStream) Size() int64 {
 // WriteTo writes the job's blocks as they arrive, until the input or the job has ended.
 func (s *jobStream) WriteTo(w io.Writer) (total int64, _ error) {
 	defer s.Interrupt()
+
 	s.d.update(func() {
 		if s.state == streamWaiting {
 			s.state = streamRunning
 		}
 	})
+
 	overflow := s.overflow.Reader()
 	for blocks := s.take(); blocks != nil; blocks = s.take() {
 		data := blocks[0]
 		if len(blocks) > 1 {
 			data = bytes.Join(blocks, nil)
 		}
+
 		n, err := io.Copy(w, io.MultiReader(bytes.NewReader(data), overflow))
 		total += n
 		if err != nil {
 			return total, err
 		}
+
 		overflow = bytes.NewReader(nil)
 		s.d.update(func() { s.queued -= len(data) })
 	}
+
 	return total, nil
 }
 

@@ -43,6 +43,7 @@ func Semaphore(ctx context.Context, opts *Options, cfg Config, state string, arg
 	if !slices.Contains(opts.givenOptions, "j") {
 		opts.jobs = "1"
 	}
+
 	inv, err := New(ctx, opts, cfg)
 	if err != nil {
 		return 0, err
@@ -51,14 +52,17 @@ func Semaphore(ctx context.Context, opts *Options, cfg Config, state string, arg
 		inv.evaluator.close()
 		return 0, errors.New("{= perl =} is not supported with --semaphore")
 	}
+
 	if opts.DryRun {
 		_, err := fmt.Fprintln(inv.Stdout, inv.line(semaphoreRecord, 1))
 		return 0, err
 	}
+
 	c := semaphoreCommand{inv}
 	if inherited != nil {
 		return c.runAndRelease(ctx, inherited)
 	}
+
 	name := sha256.Sum256([]byte(cmp.Or(opts.semaphoreName, terminalName())))
 	place, err := c.awaitSemaphore(ctx, semaphore.Semaphore(filepath.Join(state, "semaphores", fmt.Sprintf("%x", name[:12]))))
 	switch {
@@ -70,6 +74,7 @@ func Semaphore(ctx context.Context, opts *Options, cfg Config, state string, arg
 	case opts.inForeground:
 		return c.runAndRelease(ctx, place)
 	}
+
 	return 0, c.detach(place, argv)
 }
 
@@ -191,12 +196,15 @@ func (c semaphoreCommand) runGrouped(cmd *exec.Cmd, tag string) error {
 		}
 		held[i] = f
 	}
+
 	cmd.Stdout, cmd.Stderr = held[0], held[1]
 	runErr := cmd.Run()
+
 	for i, w := range []io.Writer{c.Stdout, c.Stderr} {
 		if _, err := io.Copy(w, output.TagLines(io.NewSectionReader(held[i], 0, math.MaxInt64), tag)); err != nil {
 			return fmt.Errorf("write the output: %w", err)
 		}
 	}
+
 	return runErr
 }

@@ -48,11 +48,13 @@ func (r *reader) rows(ctx context.Context) iter.Seq2[[]string, error] {
 			}
 			return
 		}
+
 		tables, err := r.load(ctx)
 		if err != nil {
 			yield(nil, err)
 			return
 		}
+
 		for row := range product(tables) {
 			if !yield(row, nil) {
 				return
@@ -68,6 +70,7 @@ func (r *reader) load(ctx context.Context) (tables [][][]string, _ error) {
 		if err := r.scan(ctx, s, func(row []string) error { rows = append(rows, row); return nil }); err != nil {
 			return nil, err
 		}
+
 		isLinked := s.isLinked || r.link // :::+ links one source, --link all
 		if last := len(tables) - 1; last >= 0 && isLinked {
 			tables[last] = join(tables[last], rows, !s.isLinked)
@@ -75,9 +78,11 @@ func (r *reader) load(ctx context.Context) (tables [][][]string, _ error) {
 			tables = append(tables, rows)
 		}
 	}
+
 	if !slices.ContainsFunc(tables, func(rows [][]string) bool { return len(rows) > 0 }) {
 		return nil, nil
 	}
+
 	for i, rows := range tables {
 		if len(rows) == 0 && r.skipEmpty {
 			return nil, nil
@@ -89,6 +94,7 @@ func (r *reader) load(ctx context.Context) (tables [][][]string, _ error) {
 			rand.Shuffle(len(rows), func(a, b int) { rows[a], rows[b] = rows[b], rows[a] })
 		}
 	}
+
 	return tables, nil
 }
 
@@ -131,6 +137,7 @@ func (r *reader) scan(ctx context.Context, s source, emit func([]string) error) 
 	skip, _ := strconv.Atoi(r.header) // --header is a number of lines to skip, or ":" for a line of column names
 	skip += r.skipLines
 	needsHeader := r.header == ":"
+
 	accept := func(text string, row []string) error {
 		switch {
 		case skip > 0:
@@ -150,12 +157,14 @@ func (r *reader) scan(ctx context.Context, s source, emit func([]string) error) 
 		}
 		return nil
 	}
+
 	consume := func(in *bufio.Reader) error {
 		if r.csv {
 			return input.ScanCSV(in, r.csvSeparator(), accept)
 		}
 		return r.scanValues(in, func(value string) error { return accept(value, r.split(value)) })
 	}
+
 	var err error
 	name := input.Describe(s.path)
 	if s.path != "" {
@@ -164,6 +173,7 @@ func (r *reader) scan(ctx context.Context, s source, emit func([]string) error) 
 		name = "the command line"
 		err = consume(bufio.NewReader(strings.NewReader(strings.Join(s.values, r.delimiter) + r.delimiter)))
 	}
+
 	if err == nil || err == errStop {
 		return nil
 	}
@@ -185,6 +195,7 @@ func (r *reader) scanValues(in *bufio.Reader, emit func(string) error) error {
 	for {
 		part, err := in.ReadSlice(r.delimiter[len(r.delimiter)-1])
 		value = append(value, part...)
+
 		switch end := len(value) - len(r.delimiter); {
 		case err == io.EOF && len(value) > 0:
 			return emit(string(value))
@@ -217,9 +228,11 @@ func (r *reader) split(value string) []string {
 	} else if r.header == ":" {
 		row = strings.Split(value, "\t")
 	}
+
 	if trim == "" && r.colsep != nil {
 		trim = "lr"
 	}
+
 	const blanks = " \t\r\n\f\v"
 	for i := range row {
 		if strings.Contains(trim, "l") {
@@ -229,5 +242,6 @@ func (r *reader) split(value string) []string {
 			row[i] = strings.TrimRight(row[i], blanks)
 		}
 	}
+
 	return row
 }

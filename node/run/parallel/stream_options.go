@@ -49,6 +49,7 @@ func (o *Options) validateStream() error {
 		o.streamValues = o.sources[0].values
 		o.sources = nil
 	}
+
 	hasOneFile := len(o.sources) == 1 && o.sources[0].path != ""
 	countsRecords := o.maxArgs >= 0 || o.maxLines > 0
 	switch {
@@ -73,6 +74,7 @@ func (o *Options) validateStream() error {
 	case o.pipePart && o.csv:
 		return errors.New("--csv is not supported with --pipepart, which could split a quoted field; use --pipe")
 	}
+
 	return cmp.Or(o.validateRoundRobin(), o.validateFiles())
 }
 

@@ -29,6 +29,7 @@ type templates struct {
 // parse parses the options. It is called again when the names of the columns are known.
 func (t *templates) parse(o *Options) error {
 	x := &syntax{placeholderOptions: o.placeholderOptions, names: t.names, evaluator: t.evaluator}
+
 	var errs [6]error
 	t.command, errs[0] = x.parseCommand(o)
 	t.workDir, errs[1] = x.parseText(o.workDir, false)
@@ -37,11 +38,13 @@ func (t *templates) parse(o *Options) error {
 	if o.tag != nil && *o.tag != valuesTag {
 		t.tag, errs[3] = x.parseText(*o.tag, o.repeatsContext)
 	}
+
 	t.returns, errs[4] = x.parseWords(o.returns)
 	t.transferFiles, errs[5] = x.parseWords(o.transferFiles)
 	if o.transfer {
 		t.transferFiles = append(t.transferFiles, allValues)
 	}
+
 	t.filters = nil
 	for _, text := range o.filters {
 		filter, err := x.parseText(text, false)
@@ -50,6 +53,7 @@ func (t *templates) parse(o *Options) error {
 		}
 		t.filters = append(t.filters, filter)
 	}
+
 	for _, short := range o.replacementTags {
 		// If --rpl redefines a standard placeholder, a column placeholder such as {name} will use that code once the
 		// header has been read. Register the expression now, although no template uses it yet.
@@ -57,6 +61,7 @@ func (t *templates) parse(o *Options) error {
 			x.newExpression(short.tag, short.code)
 		}
 	}
+
 	t.needsTotal = x.needsTotal
 	t.expressions = x.expressions
 	return cmp.Or(errs[:]...)
@@ -155,6 +160,7 @@ func (p pattern) expandWord(w word, j *jobValues, quote func(string) string) (wo
 	if p.repeatsContext && len(j.values) > 1 && slices.ContainsFunc(w, segment.isList) {
 		lists = slices.Collect(slices.Chunk(j.values, 1))
 	}
+
 	for first, list := range lists { // first is the index of list[0] among the values
 		current := ""
 		for _, s := range w {
@@ -180,6 +186,7 @@ func (p pattern) expandWord(w word, j *jobValues, quote func(string) string) (wo
 		}
 		words = append(words, current)
 	}
+
 	return words
 }
 
@@ -206,6 +213,7 @@ type command struct {
 func (x *syntax) parseCommand(o *Options) (c command, err error) {
 	c.quotesWords = o.quote
 	c.repeatsContext = o.repeatsContext
+
 	args := []string{strings.Join(o.command, " ")}
 	if o.quote || len(o.replacementTags) > 0 { // the pattern of an --rpl tag must not match across arguments
 		args = x.joinExpressions(o.command)
@@ -213,6 +221,7 @@ func (x *syntax) parseCommand(o *Options) (c command, err error) {
 	if c.words, err = x.parseWords(args); err != nil {
 		return c, err
 	}
+
 	if !o.quote {
 		var whole word
 		for i, w := range c.words {
@@ -223,6 +232,7 @@ func (x *syntax) parseCommand(o *Options) (c command, err error) {
 		}
 		c.pattern = splitAtBlanks(whole, o.repeatsContext)
 	}
+
 	if !c.hasPlaceholder() && !o.pipe && !o.pipePart {
 		if len(o.command) == 0 {
 			c.words = nil
@@ -231,6 +241,7 @@ func (x *syntax) parseCommand(o *Options) (c command, err error) {
 		}
 		c.words = append(c.words, allValues)
 	}
+
 	c.quotesValues = !c.beginsWithPlaceholder()
 	return c, nil
 }

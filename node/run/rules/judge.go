@@ -105,6 +105,7 @@ func Judge(e Evidence) Verdict {
 	if err := e.checkResults(); err != nil {
 		return Verdict{Err: err}
 	}
+
 	var v Verdict
 	if e.Target != "" {
 		v.JudgeTarget(&e, e.Result.Output.Size())
@@ -112,6 +113,7 @@ func Judge(e Evidence) Verdict {
 	if v.Err != nil {
 		return Verdict{Err: v.Err}
 	}
+
 	v.judgeInput(&e)
 	v.judgeFiles(&e)
 	v.judgeReturns(&e)
@@ -227,11 +229,13 @@ func (v *Verdict) judgeReturns(e *Evidence) {
 	for _, name := range e.Written {
 		isWritten[name] = true
 	}
+
 	for i, matches := range e.ReturnsAfter {
 		isOld := map[journal.File]bool{}
 		for _, f := range e.ReturnsBefore[i] {
 			isOld[f] = !isWritten[f.Name] || e.Outdated[f.Name]
 		}
+
 		var outdated, unfinished []journal.File
 		for _, f := range matches {
 			if e.Outdated[f.Name] {
@@ -240,6 +244,7 @@ func (v *Verdict) judgeReturns(e *Evidence) {
 				unfinished = append(unfinished, f)
 			}
 		}
+
 		own := slices.DeleteFunc(slices.Clone(matches), func(f journal.File) bool { return isOld[f] || e.Salvaged[f.Name] })
 		if len(outdated) > 0 {
 			v.doubtOutdated(e, outdated...)
@@ -249,6 +254,7 @@ func (v *Verdict) judgeReturns(e *Evidence) {
 		if len(unfinished) > 0 {
 			v.doubtUnwritten(e, unfinished...)
 		}
+
 		own = own[:min(len(own), remaining)]
 		remaining -= len(own)
 		v.Files = append(v.Files, own...)

@@ -146,9 +146,11 @@ func planByRecord(f Facts) Decision {
 	case last.Recipe != f.Recipe && !f.HasReleasedRecipe:
 		return Decision{Reason: CommandChanged, Explanation: "an argument or a file of --with changed", Generation: NextGeneration(f)}
 	}
+
 	if name := ChangedInput(f, last); name != "" {
 		return Decision{Reason: InputChanged, Explanation: name + " changed", Generation: NextGeneration(f)}
 	}
+
 	d := Decision{Reason: Unfinished, Generation: last.Generation}
 	switch last.State {
 	case journal.Done:
@@ -165,6 +167,7 @@ func planByRecord(f Facts) Decision {
 	default:
 		d.Explanation = "failed"
 	}
+
 	return d
 }
 
@@ -198,6 +201,7 @@ func NextGeneration(f Facts) int {
 	if !f.HasKey {
 		return f.Last.Generation + 1
 	}
+
 	sum := f.Input.Sum
 	if f.IsFile { // the key already includes the input file's content hash
 		sum = ""
@@ -210,6 +214,7 @@ func NextGeneration(f Facts) int {
 	if sum == "" {
 		return 0
 	}
+
 	n, _ := strconv.ParseInt(sum[:7], 16, 32) // the sum is hexadecimal
 	return int(n) + 1
 }
@@ -262,14 +267,17 @@ func ChangedInput(f Facts, r *journal.Record) string {
 	if hasReappeared || !isSame(f, r.Input, f.Input, f.IsFile) {
 		return cmp.Or(f.Name, "the input")
 	}
+
 	if !r.HasFiles || r.State != journal.Done { // only a success describes which files the job writes itself
 		return ""
 	}
+
 	for _, now := range f.KnownTo(r).Files {
 		if now.Role == journal.Read && journal.FindFile(r.Files, now.Name) == nil {
 			return now.Name
 		}
 	}
+
 	for _, was := range r.Files {
 		var now journal.Stamp
 		if file := journal.FindFile(f.Files, was.Name); file != nil {
@@ -282,6 +290,7 @@ func ChangedInput(f Facts, r *journal.Record) string {
 			return was.Name
 		}
 	}
+
 	return ""
 }
 
@@ -305,6 +314,7 @@ func HasOtherContent(f Facts, owner *journal.Record) bool {
 	if owner.State == journal.Purged { // the stamps are erased
 		return false
 	}
+
 	was, now := owner.Input.Sum, f.Input.Sum
 	if !owner.HasFiles { // an earlier release did not record the further inputs, so assume that they match
 		return !f.IsFile && was != "" && now != "" && was != now
@@ -312,11 +322,13 @@ func HasOtherContent(f Facts, owner *journal.Record) bool {
 	if !f.IsFile && was != now {
 		return true
 	}
+
 	for _, file := range f.Files {
 		if file.Role == journal.Read && journal.FindFile(owner.Files, file.Name) == nil {
 			return true
 		}
 	}
+
 	for _, file := range owner.Files {
 		if file.Role != journal.Read {
 			continue
@@ -325,5 +337,6 @@ func HasOtherContent(f Facts, owner *journal.Record) bool {
 			return true
 		}
 	}
+
 	return false
 }

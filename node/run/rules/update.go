@@ -113,6 +113,7 @@ func SelectResults(u *UpdateFacts) (all []ResultFacts) {
 	if last == nil || last.State != journal.Done {
 		return slices.Concat(u.Results...)
 	}
+
 	for _, matches := range u.Results {
 		own := slices.DeleteFunc(slices.Clone(matches), func(r ResultFacts) bool {
 			if journal.FindFile(last.Files, r.Name) == nil {
@@ -126,6 +127,7 @@ func SelectResults(u *UpdateFacts) (all []ResultFacts) {
 		}
 		all = append(all, own...)
 	}
+
 	return all
 }
 
@@ -166,6 +168,7 @@ func ExplainStale(u *UpdateFacts, r ResultFacts) string {
 		}
 		return ""
 	}
+
 	switch {
 	case was.Line != now.Line && now.IsFile:
 		return r.Name + " was made from another input"
@@ -176,11 +179,13 @@ func ExplainStale(u *UpdateFacts, r ResultFacts) string {
 	case was.HasGrown:
 		return "an input grew while the job ran"
 	}
+
 	for _, input := range cutUnknown(now.Inputs, was.Inputs) {
 		if input.Role == journal.Read && journal.FindFile(was.Inputs, input.Name) == nil {
 			return input.Name + " is a new input"
 		}
 	}
+
 	for _, old := range was.Inputs {
 		switch input := journal.FindFile(now.Inputs, old.Name); {
 		case old.Role == journal.Written && u.Edits.IsEditedAfter(old.Name, was.Time):
@@ -192,6 +197,7 @@ func ExplainStale(u *UpdateFacts, r ResultFacts) string {
 			return old.Name + " changed"
 		}
 	}
+
 	return ""
 }
 

@@ -41,6 +41,7 @@ func (r *Run) Attach(ctx context.Context, needs Needs) (files []run.File, isPort
 	s := r.submitter
 	a := &s.attachments
 	a.env = needs.Env
+
 	named, err := s.findFiles(needs)
 	switch {
 	case err != nil:
@@ -50,6 +51,7 @@ func (r *Run) Attach(ctx context.Context, needs Needs) (files []run.File, isPort
 	case a.localOnlyReason != "":
 		return nil, false, nil
 	}
+
 	for _, name := range slices.Concat(needs.With, named) {
 		f, err := s.upload(ctx, name)
 		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
@@ -63,6 +65,7 @@ func (r *Run) Attach(ctx context.Context, needs Needs) (files []run.File, isPort
 		}
 		files = append(files, run.File(f))
 	}
+
 	files = run.Distinct(files)
 	r.SetFiles(files)
 	return files, true, nil
@@ -88,6 +91,7 @@ func (s *submitter) findFiles(needs Needs) (names []string, _ error) {
 		}
 		words = slices.Concat([]string{needs.Program}, words)
 	}
+
 	for _, word := range words {
 		info, err := os.Stat(word)
 		switch {
@@ -104,11 +108,13 @@ func (s *submitter) findFiles(needs Needs) (names []string, _ error) {
 			names = append(names, word)
 		}
 	}
+
 	for _, name := range slices.Concat(needs.With, names) {
 		if info, err := os.Stat(name); err == nil && s.cfg.exceedsLimit(info.Size()) {
 			a.localOnlyReason = s.cfg.describeTooLarge(strconv.Quote(name), info.Size())
 		}
 	}
+
 	if a.localOnlyReason == "" && needs.Program != "" {
 		a.arch = exec.Architecture(needs.Program)
 	}

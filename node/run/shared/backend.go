@@ -107,11 +107,13 @@ func (b *backend) submit(ctx context.Context, j *run.Job, doneID jobs.ID) error 
 	if b.Command.Parsed.HasEmptyWord(j.Input) {
 		spec.ReleasedArgs, _ = b.Command.Parsed.ReleasedWords(j.Input) // it fails only where QuotedWords does
 	}
+
 	remote := NewJob(spec, b.NewShare(j))
 	j.Remote.Store(remote)
 	if err := b.drive(ctx, j, remote); err != nil {
 		return err
 	}
+
 	if j.Origin == run.FromEarlier {
 		b.Planner.CheckAdoptedVersion(j.Record)
 	}
@@ -119,15 +121,18 @@ func (b *backend) submit(ctx context.Context, j *run.Job, doneID jobs.ID) error 
 	if remote.form.dropsEmptyCells && j.Origin != run.FromAttempt {
 		b.Planner.WarnOfDroppedCell()
 	}
+
 	if j.Held != nil || j.Target != nil { // free the memory: up to maxUndelivered jobs wait for delivery
 		j.Remote.Store((*Job)(nil))
 	}
+
 	isLarge := j.Record.Output.Location == journal.AtNode && j.Record.Output.Size > journal.MaxSmallOutput
 	if isLarge || b.node.hasSecrets {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.cleanupIDs = append(b.cleanupIDs, j.ID)
 	}
+
 	return nil
 }
 
@@ -137,18 +142,21 @@ func (b *backend) drive(ctx context.Context, j *run.Job, remote *Job) error {
 		remote.Result.Close()
 		remote.Result = nil
 	}()
+
 	for {
 		step, err := b.run.Drive(ctx, remote)
 		j.ID = cmp.Or(remote.ID(), j.ID)
 		if remote.Status.Ended() {
 			j.LastTry = remote.Status.Task.LastTry()
 		}
+
 		if err == nil {
 			err = b.placeOutput(ctx, j, remote, step)
 		}
 		if err == nil {
 			return nil
 		}
+
 		if err := b.run.BackOff(ctx, remote, err); err != nil {
 			return b.convertError(j, err)
 		}
@@ -193,6 +201,7 @@ func (b *backend) placeOutput(ctx context.Context, j *run.Job, remote *Job, step
 			return nil
 		}
 	}
+
 	return b.collect(ctx, j, remote)
 }
 
@@ -221,6 +230,7 @@ func (b *backend) CleanUp(ctx context.Context, isOver bool) {
 			_ = b.node.CancelOpenJobs(ctx, b.Tag) // a failure does not affect the results
 		}
 	}
+
 	if err != nil {
 		b.Tally.Update(func(sum *run.Summary) { sum.Warnings = append(sum.Warnings, describeUnpurgedSecrets(b.Tag, err)) })
 	}

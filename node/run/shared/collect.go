@@ -25,8 +25,10 @@ func (b *backend) collect(ctx context.Context, j *run.Job, remote *Job) error {
 	if err := b.run.Describe(ctx, remote); err != nil {
 		return err
 	}
+
 	content := remote.Status.Task.Output
 	j.Bytes = content.Size
+
 	isRecorded := j.Record.State == journal.Done
 	if !isRecorded {
 		if err := b.Recorder.SetAside(j); err != nil {
@@ -40,6 +42,7 @@ func (b *backend) collect(ctx context.Context, j *run.Job, remote *Job) error {
 			return err
 		}
 	}
+
 	if err := b.fetch(ctx, j, remote, content); err != nil {
 		return err
 	}
@@ -48,9 +51,11 @@ func (b *backend) collect(ctx context.Context, j *run.Job, remote *Job) error {
 			return err
 		}
 	}
+
 	if isRecorded {
 		return nil
 	}
+
 	j.Record.Output, j.Record.Sum = journal.Blob{Size: content.Size}, content.Sum
 	if !remote.Status.Task.Expired {
 		j.Record.Output.Location = journal.AtNode
@@ -85,6 +90,7 @@ func (b *backend) fetch(ctx context.Context, j *run.Job, remote *Job, content jo
 		b.Backlog.Hold(j, command.BytesOutput(remote.Status.Output))
 		return nil
 	}
+
 	return b.run.Download(ctx, func() error {
 		buf := bytes.NewBuffer(make([]byte, 0, content.Size))
 		err := b.copyOutput(ctx, j, remote, buf)
@@ -109,6 +115,7 @@ func (b *backend) checkUnrecordedResult(ctx context.Context, j *run.Job, remote 
 	if remote.WasCompleted {
 		j.Origin = run.FromEarlier
 	}
+
 	// The job is from an earlier release or another machine, or a power cut has lost its record.
 	hasUnknownOrigin := remote.WasCompleted && !j.Reason.ContinuesRecord()
 	if hasUnknownOrigin {
@@ -120,11 +127,14 @@ func (b *backend) checkUnrecordedResult(ctx context.Context, j *run.Job, remote 
 			return &rules.LostResult{Cause: rules.Rejected, Text: "the input has changed"}
 		}
 	}
+
 	// A worker may share this file system, so a program that printed nothing may have written the target itself.
 	record.WroteTarget = j.Target != nil && j.Bytes == 0 && run.HasOwnTarget(j, status.CreatedAt)
+
 	if !b.Config.Shared && !remote.MayHaveRunOnWorker() {
 		return nil
 	}
+
 	stored, err := b.run.Stderr(ctx, remote)
 	if err != nil {
 		return err
@@ -154,6 +164,7 @@ func (b *backend) handleLostFiles(j *run.Job, stderr []byte, lost []string) erro
 			return &rules.LostResult{Cause: rules.Rejected, Text: "the files are on a worker"}
 		}
 	}
+
 	b.Printer.LogRemote(j, stderr)
 	j.Record.LostFiles = lost
 	if j.Target != nil && slices.Contains(lost, filepath.Clean(j.Target.Name)) {

@@ -185,6 +185,7 @@ func (r *Run) BackOff(ctx context.Context, j *Job, err error) error {
 	if !isRecoverable(err) {
 		return err
 	}
+
 	j.local.PassTurn()
 	if isTemporary(err) {
 		j.refusals++
@@ -195,12 +196,14 @@ func (r *Run) BackOff(ctx context.Context, j *Job, err error) error {
 		}
 		return err
 	}
+
 	j.resubmits++
 	if j.resubmits > maxResubmits {
 		err = fmt.Errorf("%s was submitted %d times: %w", j.Name, maxResubmits, err)
 		r.cfg.Abort(err)
 		return err
 	}
+
 	if j.resubmits == 1 {
 		return nil
 	}
@@ -221,6 +224,7 @@ func (r *Run) submit(ctx context.Context, j *Job) error {
 			return nil
 		}
 	}
+
 	status, err := r.submitter.submit(ctx, j)
 	if err == errConflict && isDone { // for example, an attached script has changed
 		status, err = r.queue.Lease(ctx, j.DoneID)
@@ -228,6 +232,7 @@ func (r *Run) submit(ctx context.Context, j *Job) error {
 	if err == nil {
 		j.local.SetWaitReason("")
 	}
+
 	j.observe(status)
 	return err
 }
@@ -248,10 +253,13 @@ func (r *Run) dispatch(ctx context.Context, j *Job) (Step, error) {
 	s := &j.Status
 	r.inspectFailure(ctx, j)
 	r.noteRemoteRetries(j)
+
 	if s.Lease != nil {
 		return stepExecute, nil
 	}
+
 	j.local.PassTurn()
+
 	// The node may have failed the job under an earlier invocation's lower retry limit. If this machine has
 	// resubmitted the job in order to retry it, the job is reopened.
 	hasRetryHere := !j.form.isOpenToWorkers && j.failure != nil
@@ -276,6 +284,7 @@ func (r *Run) dispatch(ctx context.Context, j *Job) (Step, error) {
 	case s.Rank == jobs.Failed:
 		return 0, r.finalFailure(ctx, j)
 	}
+
 	j.statusOrigin = fromThisInvocation
 	return stepAwait, nil
 }

@@ -88,12 +88,14 @@ func newNodeQueue(ctx, reportCtx context.Context, c *Client, cfg *Config) *nodeQ
 	if cfg.Mode == Here && !cfg.HasKey {
 		q.ttl = privateTTL
 	}
+
 	query := api.EndedQuery{Run: cfg.Tag}
 	// Ask for small outputs along with the statuses, unless the outputs go to files. Those files are usually written
 	// already.
 	if !cfg.HasTargets {
 		query.MaxOutputBytes = maxInlineOutput
 	}
+
 	q.offers = batch.Batcher[client.Task, client.Owned]{
 		MaxSize: maxOffers, MayDelay: cfg.Load.WorkersHaveWork,
 		Send: func(tasks []client.Task) ([]client.Owned, error) { return c.SubmitOwnBatch(ctx, tasks, "", 0) },
@@ -112,6 +114,7 @@ func newNodeQueue(ctx, reportCtx context.Context, c *Client, cfg *Config) *nodeQ
 		MaxSize: client.MaxOwnBatch,
 		Send:    func(ids []jobs.ID) ([]Status, error) { return q.readResults(ctx, query, ids) },
 	}
+
 	return q
 }
 
@@ -127,6 +130,7 @@ func (q *nodeQueue) Submit(ctx context.Context, t client.Task, withLease bool) (
 		v, err := q.client.Submit(ctx, t)
 		return Status{View: v}, err
 	}
+
 	if t.Input == nil && len(t.Files) == 0 {
 		o, err := q.submits.Do(t)
 		v := jobs.View{Job: jobs.Job{ID: o.ID}}
@@ -139,6 +143,7 @@ func (q *nodeQueue) Submit(ctx context.Context, t client.Task, withLease bool) (
 			return q.status(v, o.Lease, err)
 		}
 	}
+
 	return q.status(q.client.SubmitOwn(ctx, t, q.worker, q.ttl))
 }
 
@@ -236,9 +241,11 @@ func (q *nodeQueue) Heartbeat(ctx context.Context, h api.RunHeartbeat) (control 
 		_, totals, err = q.client.Find(ctx, client.Search{JobFilter: filter, Limit: 1})
 		control.CancelledJobs = totals.Cancelled
 	}
+
 	if err != nil || control.CancelledJobs == q.cancelled {
 		return control, nil, err
 	}
+
 	err = eachJob(ctx, q.client, filter, func(v jobs.View) { cancelled = append(cancelled, v.ID) })
 	if err == nil {
 		q.cancelled = control.CancelledJobs
@@ -289,6 +296,7 @@ func (l *nodeLease) Complete(ctx context.Context, r *exec.Result) error {
 func (l *nodeLease) sendOutput(ctx context.Context, r *exec.Result) error {
 	worker.Describe(l.lease, r)
 	report, out := client.OwnReport{Lease: l.lease, Stderr: r.Stderr}, r.Output
+
 	switch {
 	case r.Delivered != nil:
 		report.Delivered = r.Delivered
@@ -301,6 +309,7 @@ func (l *nodeLease) sendOutput(ctx context.Context, r *exec.Result) error {
 		report.Output = out.Bytes
 		return l.sendBatched(report)
 	}
+
 	return l.lease.Complete(ctx, func() (io.ReadCloser, int64, error) {
 		return io.NopCloser(io.NewSectionReader(out, 0, out.Size())), out.Size(), nil
 	}, r.Stderr)

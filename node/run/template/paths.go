@@ -33,6 +33,7 @@ func (c *Command) scriptPaths() (paths []Path) {
 	if c.isReleased {
 		return splitScript(script, true)
 	}
+
 	text, placeholders := c.Script(), script.placeholders()
 	for _, w := range slices.Concat(scanScript(text, 0, c.dialect).allCommands()...) {
 		p := Path{IsRedirection: w.redirection == ">", IsGlob: w.isGlob()}
@@ -47,6 +48,7 @@ func (c *Command) scriptPaths() (paths []Path) {
 		}
 		paths = append(paths, p)
 	}
+
 	return paths
 }
 
@@ -61,12 +63,14 @@ func (c *Command) Paths() (paths []Path) {
 			paths = append(paths, p)
 		}
 	}
+
 	for i, word := range c.words {
 		words := []Path{{Pattern: word}}
 		// Quotes may enclose a name with blanks, or a whole command, so split the script both ways.
 		if i == c.script {
 			words = slices.Concat(c.scriptPaths(), splitScript(word, false))
 		}
+
 		for _, w := range words {
 			add(w)
 			if value, ok := optionValue(w.Pattern); ok {
@@ -74,6 +78,7 @@ func (c *Command) Paths() (paths []Path) {
 			}
 		}
 	}
+
 	return paths
 }
 
@@ -88,6 +93,7 @@ func (c *Command) DerivedPaths() []Path {
 		if i == c.script {
 			words = c.scriptPaths()
 		}
+
 		followsCd := false
 		for _, w := range words {
 			names := possibleNames(w)
@@ -97,6 +103,7 @@ func (c *Command) DerivedPaths() []Path {
 					paths = append(paths, name.prependDir(dir))
 				}
 			}
+
 			if strings.HasPrefix(w.text(), "-") {
 				continue
 			}
@@ -108,6 +115,7 @@ func (c *Command) DerivedPaths() []Path {
 			followsCd = w.text() == "cd" || w.text() == "pushd"
 		}
 	}
+
 	isSeen := map[string]bool{}
 	for _, p := range c.Paths() {
 		isSeen[p.text()] = true
@@ -161,6 +169,7 @@ func expandBraces(p Path) (paths []Path) {
 		if s.value != nil || at == nil {
 			continue
 		}
+
 		for choice := range strings.SplitSeq(s.text[at[0]+1:at[1]-1], ",") {
 			p.Pattern = slices.Clone(p.Pattern)
 			p.Pattern[i].text = s.text[:at[0]] + choice + s.text[at[1]:]
@@ -171,6 +180,7 @@ func expandBraces(p Path) (paths []Path) {
 		}
 		return paths
 	}
+
 	return []Path{p}
 }
 
@@ -227,11 +237,13 @@ func splitScript(script Pattern, respectsQuotes bool) (words []Path) {
 	// depth is the nesting of parentheses. Without respectsQuotes, wildcards and variables are noted only inside
 	// parentheses: the command in "$(ls *.txt)" is not quoted, although quotes surround it.
 	depth := 0
+
 	for _, s := range script {
 		if s.value != nil {
 			word.Pattern = append(word.Pattern, s)
 			continue
 		}
+
 		for _, c := range s.text {
 			isQuote := c == '\'' || c == '"'
 			switch c {
@@ -240,6 +252,7 @@ func splitScript(script Pattern, respectsQuotes bool) (words []Path) {
 			case ')':
 				depth--
 			}
+
 			switch {
 			case isQuote && !respectsQuotes:
 			case isQuote && quote == 0:
@@ -259,6 +272,7 @@ func splitScript(script Pattern, respectsQuotes bool) (words []Path) {
 			}
 		}
 	}
+
 	return append(words, word)
 }
 

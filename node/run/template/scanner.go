@@ -98,6 +98,7 @@ func (s *wordScanner) newWord() scriptWord { return scriptWord{span: span{s.at, 
 func (s *wordScanner) scanCommands() {
 	start := s.at
 	c := simpleCommand{word: s.newWord()}
+
 	for depth := len(s.stack); s.isInside(depth); {
 		outer := s.top().quoting
 		token, nesting := s.next()
@@ -121,6 +122,7 @@ func (s *wordScanner) scanCommands() {
 			c.word.end = s.at
 		}
 	}
+
 	s.endWord(&c)
 	s.endCommand(&c)
 	s.noteCaseBranches(s.text[start:s.at])
@@ -166,6 +168,7 @@ var escapable = map[quoting]string{doubleQuoted: "$`\"\\", singleQuoted: `'\`, a
 func (s *wordScanner) scanPart(w *scriptWord, token string, nesting int) {
 	f, start, rest := *s.top(), s.at-len(token), s.text[s.at:]
 	isLiteral := f.quoting == singleQuoted || f.quoting == ansiQuoted
+
 	switch {
 	case nesting < 0: // a closing quote
 		return
@@ -201,6 +204,7 @@ func (s *wordScanner) scanPart(w *scriptWord, token string, nesting int) {
 		s.scanFrame()
 		w.text = append(w.text, token+f.closer...)
 	}
+
 	w.parts++
 }
 
@@ -220,6 +224,7 @@ func (s *wordScanner) endWord(c *simpleCommand) {
 	if w.start == w.end {
 		return
 	}
+
 	text := s.text[w.start:w.end]
 	takesAssignments := c.name == "" || slices.Contains(declarations, c.name)
 	switch {
@@ -231,6 +236,7 @@ func (s *wordScanner) endWord(c *simpleCommand) {
 	case c.name == "" && !slices.Contains(commandPrefixes, text):
 		c.name = Base(text)
 	}
+
 	w.command = c.name
 	c.words = append(c.words, w)
 }

@@ -39,12 +39,14 @@ func findScript(words []string) (int, dialect) {
 				return i + at + 1, posix
 			}
 		}
+
 		if d, ok := shells[strings.TrimRight(Base(word), "-.0123456789")]; ok {
 			if at := scriptArgument(words[i+1:]); at >= 0 {
 				return i + 1 + at, d
 			}
 		}
 	}
+
 	return -1, posix
 }
 
@@ -237,6 +239,7 @@ func (l *lexer) scanUnquoted() {
 	if startsWord && len(l.stack) > 1 && strings.HasPrefix(rest, "case ") {
 		l.hasCase = true
 	}
+
 	switch {
 	case l.open("'", singleQuoted, "'"), l.open(`"`, doubleQuoted, `"`):
 	case isPOSIX && l.open("$'", ansiQuoted, "'"):
@@ -297,12 +300,14 @@ func (l *lexer) position() position {
 	if l.at > 0 && l.text[l.at-1] == '$' {
 		p.isEscaped = p.quoting != singleQuoted && p.quoting != verbatim && p.quoting != comment
 	}
+
 	if f := l.top(); f.quoting == unquoted {
 		const continuation = "\\\n"
 		after := strings.TrimPrefix(l.text[l.at+1:], continuation)
 		p.startsWord = strings.TrimPrefix(l.text[f.word:l.at], continuation) == ""
 		p.endsWord = after == "" || strings.ContainsAny(after[:1], wordDelimiters+f.closer)
 	}
+
 	for _, f := range l.stack {
 		p.isIndirect = p.isIndirect || f.closer == "`"
 		if f.quoting == unquoted {
@@ -311,6 +316,7 @@ func (l *lexer) position() position {
 			p.isFirstWord = strings.TrimSpace(before) == "" && !strings.Contains(l.text[f.word:l.at], "=")
 		}
 	}
+
 	p.isReparsedWord = p.isReparsed && p.quoting != comment && l.isReparsedWord()
 	return p
 }

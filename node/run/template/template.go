@@ -89,6 +89,7 @@ func (syntax Syntax) match(s string) (longest segment) {
 			longest = segment{text: m, value: input.Record.Name}
 		}
 	}
+
 	if s[0] != '{' {
 		return longest
 	}
@@ -99,11 +100,13 @@ func (syntax Syntax) match(s string) (longest segment) {
 	if text == numberPlaceholder {
 		return segment{text: text, value: func(r input.Record) string { return strconv.Itoa(r.Number()) }}
 	}
+
 	for _, suffix := range suffixes {
 		name, ok := strings.CutSuffix(text[1:len(text)-1], suffix)
 		if !ok {
 			continue
 		}
+
 		modify := pathRules.Modifier(suffix)
 		if name == "" {
 			return segment{text: text, value: func(r input.Record) string { return modify(r.Name()) }}
@@ -117,6 +120,7 @@ func (syntax Syntax) match(s string) (longest segment) {
 			}}
 		}
 	}
+
 	return longest
 }
 
@@ -252,6 +256,7 @@ func (c *Command) quoteWords(r input.Record, emptyWord string) ([]string, error)
 	if c.script < 0 {
 		return words, nil
 	}
+
 	var q quoter
 	for _, s := range c.words[c.script] {
 		if s.value == nil {
@@ -262,6 +267,7 @@ func (c *Command) quoteWords(r input.Record, emptyWord string) ([]string, error)
 			return nil, fmt.Errorf(`%q cannot be quoted safely at its place in the script; pass it as an argument: sh -c '... "$1" ...' sh {}`, value)
 		}
 	}
+
 	words[c.script] = q.assignments.String() + q.script.String()
 	return words, nil
 }
