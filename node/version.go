@@ -80,6 +80,7 @@ func checkoutVersion(dir string, builtAt time.Time) string {
 	if _, err := os.Stat(filepath.Join(dir, ".git")); err != nil {
 		return noVersion
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), gitTimeout)
 	defer cancel()
 	// Inside a git hook, GIT_DIR and similar variables name another repository.
@@ -92,11 +93,13 @@ func checkoutVersion(dir string, builtAt time.Time) string {
 		failed = cmp.Or(failed, err)
 		return strings.Trim(string(out), "\n\x00")
 	}
+
 	for name := range strings.SplitSeq(git("ls-files", "-z"), "\x00") {
 		if info, err := os.Lstat(filepath.Join(dir, name)); err == nil && info.ModTime().After(builtAt) {
 			return noVersion
 		}
 	}
+
 	v := releaseTag.FindString(git("tag", "--sort=-v:refname", "--points-at", "HEAD"))
 	if v == "" {
 		v = pseudoPrefix(git("tag", "--sort=-v:refname", "--merged", "HEAD")) +
@@ -105,6 +108,7 @@ func checkoutVersion(dir string, builtAt time.Time) string {
 	if git("status", "--porcelain") != "" {
 		v += "+dirty"
 	}
+
 	if failed != nil {
 		return noVersion
 	}

@@ -15,6 +15,7 @@ func (r *Reader) explainTransfer(ctx context.Context, v *jobs.View, peer *api.Pe
 	if peer.Session == "down" {
 		problemSuffix = ", which is down"
 	}
+
 	if v.Arriving == "" {
 		if v.Durability.Both || peer.Node == "" {
 			return "", nil
@@ -23,16 +24,19 @@ func (r *Reader) explainTransfer(ctx context.Context, v *jobs.View, peer *api.Pe
 		if err != nil || row == nil || len(row.Contents()) == 0 {
 			return "", err
 		}
+
 		blobs := describeBlob(row, row.Contents()[0])
 		if more := len(row.Contents()) - 1; more > 0 {
 			blobs += " and " + jobs.Plural(more, "more file")
 		}
 		return fmt.Sprintf("The %s may not be replicated yet to node %s%s.", blobs, peer.Node, problemSuffix), nil
 	}
+
 	parked, c, err := r.store.Replica.ParkedVersion(ctx, v.ID)
 	if err != nil {
 		return "", err
 	}
+
 	missing := "job"
 	if parked != nil {
 		missing = describeBlob(parked, c)

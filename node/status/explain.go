@@ -22,11 +22,13 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 	if err != nil {
 		return api.Explanation{}, err
 	}
+
 	e := api.Explanation{ID: id.String(), State: string(v.State()), Reasons: []string{}}
 	r.explainSchedule(&e, &v)
 	if paused, err := r.explainPause(ctx, &e, &v); paused || err != nil {
 		return e, err
 	}
+
 	if st.Peer.Stale != "" && !v.Ended() {
 		addReason(&e, "For now, %s.", st.Peer.Stale)
 		if !v.Leased {
@@ -34,16 +36,19 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 			return e, nil
 		}
 	}
+
 	if v.Kind != "" {
 		if jobs.OwnerOf(ctx) != "" {
 			st.Fleet = redactFleet(st.Fleet)
 		}
 		return e, r.explainTask(ctx, &e, v, &st)
 	}
+
 	if v.Ended() {
 		explainEnd(&e, v)
 		return e, nil
 	}
+
 	if v.ResumedFrom > 0 {
 		addReason(&e, "Resumed after iteration %s, from a checkpoint of another job with the same data.", jobs.Commas(int64(v.ResumedFrom)))
 	}
@@ -51,12 +56,14 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 		explainLease(&e, v)
 		return e, nil
 	}
+
 	if jobs.OwnerOf(ctx) != "" { // clients see totals only
 		st.Fleet, st.Forecast = redactFleet(st.Fleet), st.Plain
 		for i := range st.Audit.Quarantined {
 			st.Audit.Quarantined[i] = api.Quarantine{}
 		}
 	}
+
 	w := queuePosition{isHome: v.Home == r.cfg.Node, isHomeDead: r.pair.MayTakeOver() == v.Home}
 	if w.Place, err = r.queue.Place(ctx, v.Job); err != nil {
 		return api.Explanation{}, err
@@ -93,6 +100,7 @@ func explainEnd(e *api.Explanation, v jobs.View) {
 			addReason(e, "A node recomputed the value to verify it.")
 		}
 	}
+
 	if v.Purged {
 		addReason(e, "The value and the checkpoints were purged.")
 	}
@@ -166,23 +174,27 @@ func explainWait(e *api.Explanation, v jobs.View, st *api.Status, w queuePositio
 	default:
 		e.Text = fmt.Sprintf("Queued behind %s.", jobs.Plural(w.Ahead, "job"))
 	}
+
 	n := int64(w.Ahead)
 	e.Position, e.AtLeast = &n, w.AtLeast
 	if st.Workers > 0 && w.Work > 0 && st.Forecast.RateIterations > 0 {
 		e.WaitSeconds = w.Work / st.Forecast.RateIterations
 		addReason(e, "The jobs ahead have %s iterations left, about %s at %s/s.", formatSI(w.Work), formatEstimate(e.WaitSeconds), formatSI(st.Forecast.RateIterations))
 	}
+
 	if f := &st.Forecast; st.Workers > 0 && (f.State == api.ForecastGrowing || f.State == api.ForecastHolding) {
 		addReason(e, "%s.", f.Text)
 	}
 	if st.Workers > 0 {
 		addReason(e, "%s connected. Higher priorities go first (this job has %d), then shorter jobs; no job waits forever.", jobs.Plural(st.Workers, "core"), v.Priority)
 	}
+
 	if f.Paused != "" && st.Workers > 0 {
 		addReason(e, "%s", pausedReason(f))
 	} else if f.Max > 0 && f.Have >= f.Max && f.Want > f.Have {
 		addReason(e, "The fleet is at its maximum of %d and wants %d.", f.Max, f.Want)
 	}
+
 	for _, q := range st.Audit.Quarantined[:min(len(st.Audit.Quarantined), 3)] {
 		if q.Worker == "" {
 			addReason(e, "%s quarantined and given no jobs.", jobs.Plural(len(st.Audit.Quarantined), "worker"))
@@ -190,5 +202,6 @@ func explainWait(e *api.Explanation, v jobs.View, st *api.Status, w queuePositio
 		}
 		addReason(e, "Worker %s is quarantined and gets no jobs: %s.", q.Worker, q.Reason)
 	}
+
 	explainEarlierAttempts(e, v)
 }

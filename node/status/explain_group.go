@@ -21,6 +21,7 @@ func (r *Reader) explainHeld(ctx context.Context, v *jobs.View, e *api.Explanati
 		e.Text = fmt.Sprintf("Next in group %s.", group)
 		return err
 	}
+
 	var state string
 	switch left := formatEstimate(t.Due.Sub(r.cfg.Now()).Seconds()); {
 	case t.Phase == jobs.Leased:
@@ -34,6 +35,7 @@ func (r *Reader) explainHeld(ctx context.Context, v *jobs.View, e *api.Explanati
 	default:
 		state = "is queued"
 	}
+
 	if b.Parallel == 0 {
 		e.Text = fmt.Sprintf("Waiting for job %s of group %s, which %s.", b.Job, group, state)
 	} else {
@@ -44,6 +46,7 @@ func (r *Reader) explainHeld(ctx context.Context, v *jobs.View, e *api.Explanati
 		e.Text = fmt.Sprintf("Waiting for %s of group %s.", count, group)
 		addReason(e, "The oldest is job %s, which %s.", b.Job, state)
 	}
+
 	if t.Phase == jobs.Ready {
 		addReason(e, "To see why that job waits, run 'workmanager job explain %s'.", b.Job)
 	}

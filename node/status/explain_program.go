@@ -150,6 +150,7 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 	if err != nil {
 		return err
 	}
+
 	t := v.Task
 	program, needs := programs.Find(v.Kind), t.Needs
 	if program != nil {
@@ -157,16 +158,19 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 	}
 	handler := programs.Serving(v.Kind)
 	hasHandler := handler != nil && handler.As == v.Owner
+
 	ahead, visible, err := r.countJobsAhead(ctx, v.Job, program != nil)
 	if err != nil {
 		return err
 	}
+
 	offers := r.cfg.Offers(v.Job, program != nil)
 	var idleWorker string
 	var reservedFor time.Duration
 	if r.cfg.Reservation != nil {
 		idleWorker, reservedFor = r.cfg.Reservation(ctx, v.Job, t, program != nil)
 	}
+
 	if last := len(t.Tries) - 1; last >= 0 && len(offers) > 1 && idleWorker == "" {
 		preferred := "a worker"
 		if t.Group.Key != "" {
@@ -174,23 +178,28 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 		}
 		addReason(e, "The next attempt prefers %s other than %s.", preferred, cmp.Or(t.Tries[last].Worker, "the last"))
 	}
+
 	var excluded []string
 	if r.cfg.Exclusions != nil {
 		excluded = r.cfg.Exclusions(ctx, v.Job, t, program != nil)
 	}
 	e.Reasons = append(e.Reasons, excluded...)
+
 	var otherOwners []string
 	if r.cfg.OtherOwners != nil {
 		otherOwners = r.cfg.OtherOwners(v.Job, program != nil)
 	}
+
 	isServed := len(offers) > 0 && unmetNeed(offers, needs) == ""
 	limit, err := r.limitUsage(ctx, v.Kind, st)
 	if err != nil {
 		return err
 	}
+
 	n := int64(visible)
 	isFair := r.store.TaskTable.IsFair(v.Kind) // if so, the counts omit the other labels of the job's priority
 	e.Position, e.AtLeast = &n, visible == maxQueuePosition || isFair
+
 	switch {
 	case len(offers) == 0 && len(excluded) > 0:
 		e.Text = fmt.Sprintf("Waiting: every worker that offers %s is quarantined.", v.Kind)
@@ -238,9 +247,11 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 			addReason(e, "Each job takes about %s, with %s connected.", formatEstimate(kind.RunSeconds), jobs.Plural(kind.Workers, "worker"))
 		}
 	}
+
 	if limit != nil {
 		addReason(e, "The %s jobs are limited to %s.", limit.Kind, DescribeLimit(wire.LimitStatusOf(limit.KindLimit)))
 	}
+
 	why := ""
 	if program != nil {
 		why = fleetReason(st, r.cfg.Unfit(nil, needs), isServed)
@@ -250,6 +261,7 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 	if why != "" {
 		addReason(e, "%s", why)
 	}
+
 	return nil
 }
 
@@ -326,6 +338,7 @@ func unmetNeed(resources []jobs.Needs, n jobs.Needs) string {
 	cores := func(h jobs.Needs) bool { return h.Cores == 0 || n.Cores <= h.Cores }
 	memory := func(h jobs.Needs) bool { return h.Memory == 0 || n.Memory <= h.Memory }
 	arch := func(h jobs.Needs) bool { return h.Arch == "" || n.Arch == "" || n.Arch == h.Arch }
+
 	switch {
 	case slices.ContainsFunc(resources, func(h jobs.Needs) bool { return cores(h) && memory(h) && arch(h) }):
 		return ""
@@ -351,6 +364,7 @@ func retryAdvice(t *jobs.Task, reason string) string {
 			workers[try.Worker] = true
 		}
 	}
+
 	const retry = " Retry the job once the cause is fixed: the ID and the input are kept."
 	switch {
 	case t.Needs.Arch == jobs.NoArch:

@@ -42,12 +42,14 @@ func forecast(s *api.Status, o forecastInput) api.Forecast {
 	if p.Session != "down" || p.Node == "" || o.unreachableFor < partitionThreshold {
 		return f
 	}
+
 	copies := describeCopies(p)
 	copies = strings.ToUpper(copies[:1]) + copies[1:]
 	accepts := "still accepts jobs"
 	if s.WriteProblem != "" {
 		accepts = "is read-only"
 	}
+
 	queue := f.Text + ". " + f.Reason
 	f.State = api.ForecastSplit
 	f.Text = fmt.Sprintf("Node %s has been down for %s. This node %s. %s", p.Node, formatAge(o.unreachableFor), accepts, copies)
@@ -65,6 +67,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	speed := o.local.Iterations + o.peer.Iterations
 	f.RateIterations = finiteRate(speed)
 	incoming := o.local.Incoming + o.peer.Incoming
+
 	open := s.Queued + s.Leased
 	job := "job"
 	if o.hasPrograms { // the totals on the same screen include them
@@ -76,6 +79,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	}
 	worker := hashWorkerNoun(o.hasProgramWorkers)
 	rates := fmt.Sprintf("%s/s completed, %s/s arriving, %s.", formatRate(f.RateCompleted), formatRate(f.RateArriving), jobs.Plural(s.Workers, "core"))
+
 	switch {
 	case open == 0:
 		f.State, f.Text, f.Reason = api.ForecastIdle, nothingQueued, idleReason(s, o.hasPrograms || o.hasProgramWorkers)
@@ -109,6 +113,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 		f.State, f.Text, f.Reason = api.ForecastMeasuring, queued+", measuring", "No rate is known yet. "+rates
 		return f
 	}
+
 	serial := 0.0
 	if o.longestRemaining > 0 && o.jobRate > 0 {
 		serial = o.longestRemaining / o.jobRate
@@ -116,6 +121,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 	backlogSeconds := max(s.RemainingIterations/speed, serial) // without new arrivals
 	net := speed - incoming
 	grow := f.RateArriving - f.RateCompleted
+
 	switch {
 	case s.Queued > 0 && net < -steadyRateTolerance*speed:
 		f.State = api.ForecastGrowing
@@ -132,21 +138,25 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 		f.Reason = growingReason(s) + rates + " The current backlog takes about " + formatEstimate(backlogSeconds) + "."
 		return f
 	}
+
 	f.State = api.ForecastDraining
 	left := s.RemainingIterations / speed
 	if s.Queued > 0 { // with an empty queue, new jobs delay nothing
 		left = s.RemainingIterations / net
 	}
+
 	reason := rates + " " + formatSI(s.RemainingIterations) + " iterations left."
 	if serial > 1.2*left && serial > 10 {
 		reason += " The longest job alone takes " + formatEstimate(serial) + ": a chain is serial, so more workers would not help."
 	}
+
 	left = max(left, serial)
 	f.LeftSeconds = left
 	if left < 250*365*86400 {
 		at := s.Now.Add(time.Duration(left * float64(time.Second))).UTC().Truncate(time.Second)
 		f.DoneAt = &at
 	}
+
 	f.Text = jobs.Plural(open, job) + " left, about " + formatEstimate(left)
 	if left < 1 {
 		f.Text = jobs.Plural(open, job) + " left, under 1 s"
@@ -181,16 +191,19 @@ func idleReason(s *api.Status, hasPrograms bool) string {
 	if s.Private {
 		return ""
 	}
+
 	noun := "instance"
 	if s.Fleet.Kind == fleet.Process {
 		noun = "local worker"
 	}
+
 	if n := len(s.Fleet.Instances); n > 0 {
 		if !slices.ContainsFunc(s.Fleet.Instances, func(i api.Instance) bool { return i.State != "draining" && i.State != "ending" }) {
 			return jobs.Plural(n, noun) + " told to stop."
 		}
 		return jobs.Plural(n, noun) + " still running; the scheduler terminates idle " + noun + "s."
 	}
+
 	if s.Workers == 0 && hasNoFleet(&s.Fleet) && !hasPrograms {
 		return "No worker is connected: a new job would wait. " + noWorkerReason(s)
 	}
@@ -246,6 +259,7 @@ func formatSI(x float64) string {
 			return strconv.FormatFloat(v, 'f', digits, 64) + " " + p.unit
 		}
 	}
+
 	if x >= 100 || x == math.Trunc(x) {
 		return jobs.Commas(int64(math.Round(x)))
 	}
@@ -265,6 +279,7 @@ func formatEstimate(s float64) string {
 		}
 		return strconv.FormatFloat(v, 'g', 2, 64)
 	}
+
 	switch {
 	case s < 1:
 		return "1 s"

@@ -27,6 +27,7 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 	if hasNeverConnected(p) {
 		return []string{"no peer has ever connected: every job is on this node's disk only"}
 	}
+
 	var out []string
 	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	name := PeerName(p)
@@ -34,6 +35,7 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 	lagging := func(rows int64, complete bool, seconds float64) bool {
 		return rows > 0 && (!complete || time.Duration(seconds*float64(time.Second)) > inFlight)
 	}
+
 	switch {
 	case p.Refused != "":
 		add("replication with %s is refused: %s; %s", name, p.Refused, copies)
@@ -50,9 +52,11 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 	case p.Session == "catchup":
 		add("%s is catching up; %s", name, copies)
 	}
+
 	if p.Stale != "" {
 		add("%s", p.Stale)
 	}
+
 	isIncomplete := !p.Complete || p.Refilling
 	isCopying := isIncomplete && p.Behind > 0
 	switch {
@@ -68,6 +72,7 @@ func Apart(s *api.Status, inFlight time.Duration) []string {
 	case isIncomplete || lagging(p.Behind, p.Complete, p.BehindSeconds):
 		add("this node is still copying jobs from %s: up to %s left", name, jobs.Plural(p.Behind, "row"))
 	}
+
 	return out
 }
 

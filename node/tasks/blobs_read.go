@@ -71,6 +71,7 @@ func (b *Blobs) openBlob(ctx context.Context, id jobs.ID, openLocal func(context
 			return f, err
 		}
 	}
+
 	v, err := b.commit.Job(ctx, id)
 	if err != nil {
 		return jobs.File{}, err
@@ -79,6 +80,7 @@ func (b *Blobs) openBlob(ctx context.Context, id jobs.ID, openLocal func(context
 	if jobs.CodeOf(localErr) != jobs.CodeNotCompleted || !b.pair.Paired() || v.Purged || v.Expired {
 		return f, localErr
 	}
+
 	theirs, found, err := b.pair.Find(ctx, id)
 	if err == nil {
 		atPeer := absent
@@ -94,10 +96,12 @@ func (b *Blobs) openBlob(ctx context.Context, id jobs.ID, openLocal func(context
 			}
 		}
 	}
+
 	expected := absent
 	if !v.Missing && v.Task != nil {
 		_, expected = describe(&v)
 	}
+
 	// isCacheEntry is set if the blob is the input of a failed job, which may be stored at the peer only.
 	isCacheEntry := v.Rank == jobs.Failed && expected == present
 	switch isMissingAtPeer := errors.Is(err, fs.ErrNotExist); {
@@ -158,10 +162,12 @@ func (p *peerFile) Read(b []byte) (int, error) {
 		_ = p.stream.Close() // read-only
 		p.stream, p.read = stream, 0
 	}
+
 	skipped, err := io.CopyN(io.Discard, p.stream, p.next-p.read)
 	if p.read += skipped; err != nil {
 		return 0, err
 	}
+
 	n, err := p.stream.Read(b)
 	p.read += int64(n)
 	p.next = p.read

@@ -96,20 +96,24 @@ func (e *cronEntry) key() cronName { return cronName{e.Owner, e.Name} }
 func (c *Cron) load(ctx context.Context) (*cronTable, error) {
 	c.tableMu.Lock()
 	defer c.tableMu.Unlock()
+
 	version := c.registry.RegistryVersion()
 	if version == c.table.version {
 		return c.table, nil
 	}
+
 	actions, err := c.registry.CronRows(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	rows := map[jobs.ID]*cronEntry{}
 	for id, action := range actions {
 		if known := c.table.rows[id]; known != nil {
 			rows[id] = known
 			continue
 		}
+
 		s, err := cron.Decode(id, action)
 		if err != nil {
 			c.log.Error("cannot read a stored schedule; set it again", "row", id, "err", err)
@@ -117,6 +121,7 @@ func (c *Cron) load(ctx context.Context) (*cronTable, error) {
 		}
 		rows[id] = newCronEntry(s)
 	}
+
 	c.table = newCronTable(version, rows)
 	byClient := maps.Clone(c.table.counts)
 	delete(byClient, "") // the per-client limit does not apply to jobs without an owner
@@ -132,6 +137,7 @@ func newCronTable(version int64, rows map[jobs.ID]*cronEntry) *cronTable {
 		earlier: map[cronName][]*cronEntry{},
 		counts:  map[string]int64{},
 	}
+
 	oldestFirst := slices.SortedFunc(maps.Values(rows), func(a, b *cronEntry) int { return a.Compare(&b.Schedule) })
 	for _, e := range oldestFirst {
 		if e.IsRemoved {
@@ -141,6 +147,7 @@ func newCronTable(version int64, rows map[jobs.ID]*cronEntry) *cronTable {
 		}
 		t.newest[e.key()] = e
 	}
+
 	for _, e := range oldestFirst {
 		switch {
 		case t.newest[e.key()] != e:
@@ -152,6 +159,7 @@ func newCronTable(version int64, rows map[jobs.ID]*cronEntry) *cronTable {
 			t.counts[e.Owner]++
 		}
 	}
+
 	slices.SortFunc(t.active, func(a, b *cronEntry) int {
 		return cmp.Or(strings.Compare(a.Owner, b.Owner), strings.Compare(a.Name, b.Name))
 	})
@@ -190,6 +198,7 @@ func (c *Cron) List(ctx context.Context, owner string) ([]cron.Status, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var list []cron.Status
 	for _, e := range table.active {
 		if owner != "" && e.Owner != owner {
@@ -201,6 +210,7 @@ func (c *Cron) List(ctx context.Context, owner string) ([]cron.Status, error) {
 		}
 		list = append(list, s)
 	}
+
 	return list, nil
 }
 
@@ -230,6 +240,7 @@ func (c *Cron) Run(ctx context.Context, owner, name, key string) (jobs.Outcome, 
 	if err := c.pair.Behind(); err != nil { // the peer may have changed or removed the schedule
 		return jobs.Outcome{}, err
 	}
+
 	e, err := c.lookup(ctx, owner, name)
 	if err != nil {
 		return jobs.Outcome{}, err
@@ -238,6 +249,7 @@ func (c *Cron) Run(ctx context.Context, owner, name, key string) (jobs.Outcome, 
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
+
 	o := e.ManualJob(id)
 	err = c.prepareJob(ctx, &o, e.Input)
 	if o.Input != nil {
@@ -246,6 +258,7 @@ func (c *Cron) Run(ctx context.Context, owner, name, key string) (jobs.Outcome, 
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
+
 	out, err := c.submit(ctx, []jobs.Order{o}, jobs.AckDefault)
 	if err != nil {
 		return jobs.Outcome{}, err
@@ -266,12 +279,14 @@ func (c *Cron) Set(ctx context.Context, owner, name string, spec cron.Spec) (sta
 	if err := c.check(ctx, &s); err != nil {
 		return status, d, err
 	}
+
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
 	known, err := c.readVersions(ctx, owner, name)
 	if err != nil {
 		return status, d, err
 	}
+
 	old := known.newest()
 	switch {
 	case !isActive(old):
@@ -287,6 +302,7 @@ func (c *Cron) Set(ctx context.Context, owner, name string, spec cron.Spec) (sta
 	case old.Equal(spec): // only a new version is sure to be in effect at both nodes
 		s.ChangedAt = old.ChangedAt
 	}
+
 	d, err = c.addVersion(ctx, &s, old)
 	if err == nil {
 		status, err = c.status(ctx, newCronEntry(s))
@@ -308,14 +324,17 @@ func (c *Cron) check(ctx context.Context, s *cron.Schedule) error {
 	if err := cron.CheckName("path", s.Name); err != nil {
 		return err
 	}
+
 	calendar, err := cron.Parse(s.Cron, s.Zone)
 	if err != nil {
 		return err
 	}
+
 	o := s.Job(c.cluster, calendar.Next(c.now()))
 	if err := o.Check(); err != nil {
 		return err
 	}
+
 	err = c.catalog.Allows(ctx, &o)
 	if jobs.CodeOf(err) == jobs.CodeInvalid && c.pair.Behind() != nil {
 		return nil // the peer may have registered the program; each slot is checked again
@@ -327,10 +346,12 @@ func (c *Cron) check(ctx context.Context, s *cron.Schedule) error {
 func (c *Cron) Remove(ctx context.Context, owner, name string) (jobs.Durability, error) {
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
+
 	known, err := c.readVersions(ctx, owner, name)
 	if err != nil {
 		return jobs.Durability{}, err
 	}
+
 	old := known.newest()
 	if !isActive(old) && !isActive(known.local) {
 		if known.peerErr == nil {
@@ -342,6 +363,7 @@ func (c *Cron) Remove(ctx context.Context, owner, name string) (jobs.Durability,
 			return jobs.Durability{}, known.peerErr
 		}
 	}
+
 	return c.addVersion(ctx, &cron.Schedule{Owner: owner, Name: name, IsRemoved: true}, old)
 }
 
@@ -355,12 +377,14 @@ func (c *Cron) addVersion(ctx context.Context, s, old *cron.Schedule) (_ jobs.Du
 	if s.ChangedAt.IsZero() {
 		s.ChangedAt = now.UTC().Truncate(time.Microsecond)
 	}
+
 	// Both nodes take the version from whichever of their clocks is ahead, so that the later of two changes wins even
 	// if they were made during a partition.
 	s.Version = now.Add(max(c.pair.Skew(), 0)).UnixMicro()
 	if old != nil {
 		s.Version = max(s.Version, old.Version+1)
 	}
+
 	d, err := c.submitRow(ctx, s)
 	_, _ = c.load(ctx) // updates the owner's count of open jobs; if it fails, the next step does so
 	return d, err

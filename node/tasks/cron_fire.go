@@ -187,6 +187,7 @@ func (t *cronTable) latestSlot(newest *cronEntry, oldest, now time.Time) (_ dueS
 			end = e.ChangedAt
 		}
 	}
+
 	return dueSlot{}, false
 }
 
@@ -205,6 +206,7 @@ func (c *Cron) fire(ctx context.Context, due []slotSubmission, now time.Time) {
 		if f.order.Input != nil {
 			defer f.order.Input.Release()
 		}
+
 		if err != nil || exists {
 			c.finish(ctx, f, now, err)
 			continue
@@ -212,9 +214,11 @@ func (c *Cron) fire(ctx context.Context, due []slotSubmission, now time.Time) {
 		pending = append(pending, f)
 		batch = append(batch, f.order)
 	}
+
 	if len(batch) == 0 {
 		return
 	}
+
 	out, err := c.submit(ctx, batch, jobs.AckDefault)
 	for i, f := range pending {
 		refusal := err
@@ -268,12 +272,14 @@ func (c *Cron) finish(ctx context.Context, f slotSubmission, now time.Time, err 
 		e.problem.Store(nil)
 		return
 	}
+
 	e.refused = f.dueSlot
 	e.isAwaitingCopy = errors.Is(err, errAwaitingCopy)
 	e.problem.Store(new(fmt.Sprintf("slot %s has no job: %v", f.slot.Local, err)))
 	if retryAt := now.Add(cronRetryDelay); retryAt.Before(e.dueAt) {
 		e.dueAt = retryAt
 	}
+
 	if e.loggedSlot != f.slot.Local && ctx.Err() == nil {
 		e.loggedSlot = f.slot.Local
 		c.log.Warn("cannot submit the job of a schedule", "schedule", e.Name, "owner", e.Owner, "slot", f.slot.Local, "err", err)
@@ -295,6 +301,7 @@ func (c *Cron) prune(ctx context.Context, table *cronTable, now time.Time) error
 			ids = append(ids, e.ID)
 		}
 	}
+
 	for i, e := range table.removals {
 		isSettled := now.Sub(laterTime(e.ChangedAt, c.outOfSyncAt)) > removalAge
 		isExcess := len(table.removals)-i > int(cron.MaxSchedules)
@@ -302,6 +309,7 @@ func (c *Cron) prune(ctx context.Context, table *cronTable, now time.Time) error
 			ids = append(ids, e.ID)
 		}
 	}
+
 	if len(ids) == 0 {
 		return nil
 	}
@@ -317,6 +325,7 @@ func (c *Cron) backdate(ctx context.Context, table *cronTable, now time.Time) er
 	if peerNow, ok := c.pair.PeerClock(); ok {
 		latest = laterTime(now, peerNow)
 	}
+
 	var rows []jobs.Order
 	for _, e := range table.active {
 		if e.ChangedAt.Sub(latest) <= maxClockLead {
@@ -328,9 +337,11 @@ func (c *Cron) backdate(ctx context.Context, table *cronTable, now time.Time) er
 		}
 		rows = append(rows, s.Row())
 	}
+
 	if len(rows) == 0 {
 		return nil
 	}
+
 	if _, err := c.submit(ctx, rows, jobs.AckDefault); err != nil {
 		return fmt.Errorf("correct schedules that were set while a clock was ahead: %w", err)
 	}

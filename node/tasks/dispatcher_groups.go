@@ -73,6 +73,7 @@ func (ds *disputeTable) wait(j *store.ReadyJob, now time.Time) time.Duration {
 func (ds *disputeTable) recordRefusal(j *store.ReadyJob, v verdict, now time.Time) time.Duration {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
+
 	d, isKnown := ds.of[groupOf(j)]
 	if d.attempt != claimOf(j) {
 		d = dispute{attempt: claimOf(j), kind: j.Kind}
@@ -80,12 +81,14 @@ func (ds *disputeTable) recordRefusal(j *store.ReadyJob, v verdict, now time.Tim
 	if v == refused && d.unexplained == maxDisputes {
 		return 0
 	}
+
 	if !isKnown && len(ds.of) == maxDisputedGroups {
 		for group := range ds.of { // evict an arbitrary group; at worst its next query is sent early
 			delete(ds.of, group)
 			break
 		}
 	}
+
 	const maxShift = 10 // large enough for the delay to exceed maxAgreementDelay
 	delay := min(minAgreementDelay<<min(d.refusals, maxShift), maxAgreementDelay)
 	switch v {
@@ -98,6 +101,7 @@ func (ds *disputeTable) recordRefusal(j *store.ReadyJob, v verdict, now time.Tim
 		d.refusals++
 		d.unexplained++
 	}
+
 	d.retryAt = now.Add(delay)
 	ds.of[groupOf(j)] = d
 	return delay
@@ -172,6 +176,7 @@ func (r *round) confirmOrderWithPeer(ctx context.Context) {
 	if len(questions) == 0 {
 		return
 	}
+
 	for k, v := range d.queryPeerOrder(ctx, questions) {
 		i := indexes[k]
 		j := r.grants[i].Job
@@ -183,6 +188,7 @@ func (r *round) confirmOrderWithPeer(ctx context.Context) {
 			}
 			d.log.Warn("starting a job of a group that the peer has long refused; check replication and the clocks", "job", j.ID, "group", j.Task.Group.Key)
 		}
+
 		if v == taken {
 			d.Claim([]jobs.Claim{claimOf(j)}) // the next round must skip the job
 			r.drop(i)
@@ -191,6 +197,7 @@ func (r *round) confirmOrderWithPeer(ctx context.Context) {
 		}
 		d.disputes.end(groupOf(j))
 	}
+
 	r.compact()
 }
 

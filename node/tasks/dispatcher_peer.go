@@ -116,6 +116,7 @@ func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.O
 	if err != nil {
 		return err
 	}
+
 	var submitterOrders []*jobs.Order
 	var ids []jobs.ID
 	for i := range batch {
@@ -127,10 +128,12 @@ func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.O
 			submitterOrders, ids = append(submitterOrders, o), append(ids, o.ID)
 		}
 	}
+
 	known, err := d.taskTable.Tasks(ctx, ids)
 	if err != nil {
 		return err
 	}
+
 	var claims []jobs.Claim
 	var claimOrders []*jobs.Order
 	for _, o := range submitterOrders {
@@ -142,6 +145,7 @@ func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.O
 			claims, claimOrders = append(claims, jobs.Claim{ID: o.ID, Attempt: j.Attempt + 1, Holder: o.Worker}), append(claimOrders, o)
 		}
 	}
+
 	granted := d.acquireClaims(ctx, claims...)
 	isBehind := d.pair.Behind() != nil // see commitGrants
 	for i, isGranted := range granted {
@@ -149,6 +153,7 @@ func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.O
 			claimOrders[i].TTL = 0
 		}
 	}
+
 	return nil
 }
 

@@ -38,6 +38,7 @@ func (d *Dispatcher) acquirePermits(ctx context.Context, permits []jobs.Permit) 
 	if len(permits) == 0 {
 		return nil, nil
 	}
+
 	ctx = context.WithoutCancel(ctx)
 	first, second := d.admitLocally, d.admitAtPeer
 	releaseFirst := d.limiters.release
@@ -45,10 +46,12 @@ func (d *Dispatcher) acquirePermits(ctx context.Context, permits []jobs.Permit) 
 		first, second = second, first
 		releaseFirst = func(refused []jobs.Permit) { d.pair.Admit(ctx, nil, refused) }
 	}
+
 	admissions, err := first(ctx, permits)
 	if err != nil {
 		return nil, err
 	}
+
 	var passed, refused []jobs.Permit
 	var indexes []int
 	for i, a := range admissions {
@@ -56,11 +59,13 @@ func (d *Dispatcher) acquirePermits(ctx context.Context, permits []jobs.Permit) 
 			passed, indexes = append(passed, permits[i]), append(indexes, i)
 		}
 	}
+
 	final, err := second(ctx, passed)
 	if err != nil {
 		releaseFirst(passed)
 		return nil, err
 	}
+
 	for k, a := range final {
 		admissions[indexes[k]] = a
 		if a != jobs.Admitted {
@@ -106,6 +111,7 @@ func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.O
 	if len(limits) == 0 {
 		return nil, err
 	}
+
 	var orders []*jobs.Order
 	var ids []jobs.ID
 	for i := range batch {
@@ -113,10 +119,12 @@ func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.O
 			orders, ids = append(orders, o), append(ids, o.ID)
 		}
 	}
+
 	known, err := d.taskTable.Tasks(ctx, ids)
 	if err != nil {
 		return nil, err
 	}
+
 	var permits, acquired []jobs.Permit
 	var permitOrders []*jobs.Order
 	for _, o := range orders {
@@ -126,12 +134,14 @@ func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.O
 			o.TTL = 0
 			continue
 		}
+
 		p := jobs.Permit{ID: o.ID, Kind: o.Action.Kind, Attempt: j.Attempt + 1}
 		if j.Phase == jobs.Leased {
 			p.Use = jobs.RestartAttempt
 		}
 		permits, permitOrders = append(permits, p), append(permitOrders, o)
 	}
+
 	admissions, err := d.acquirePermits(ctx, permits)
 	for i, a := range admissions {
 		if a == jobs.Admitted {
@@ -183,6 +193,7 @@ func (d *Dispatcher) renew(ctx context.Context, tickets []string, ttl time.Durat
 	if ttl != 0 { // 0 keeps each lease's duration
 		ttl = clampTTL(ttl)
 	}
+
 	limits, err := d.catalog.Limits(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -191,6 +202,7 @@ func (d *Dispatcher) renew(ctx context.Context, tickets []string, ttl time.Durat
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for i, refusal := range refusals {
 		if needed, ok := errors.AsType[*store.PermitError](refusal); ok {
 			leases[i], refusals[i] = d.reviveLease(ctx, needed.Permit, tickets[i], ttl, done)

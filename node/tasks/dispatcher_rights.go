@@ -29,18 +29,21 @@ func (d *Dispatcher) checkTicket(ctx context.Context, ticket string) (jobs.ID, e
 		}
 		id, err = d.leases.TicketJob(ticket)
 	}
+
 	if err == nil && jobs.WorkerOf(ctx) != "" {
 		return id, d.checkLeaseHolder(ctx, ticket)
 	}
 	if err != nil || jobs.ViewOf(ctx) == "" && jobs.OwnerOf(ctx) == "" { // the caller is not a restricted client
 		return id, err
 	}
+
 	j, found, err := d.taskTable.Job(ctx, id)
 	if err == nil && !found {
 		var v jobs.View
 		v, err = d.commit.Job(jobs.WithView(ctx, ""), id) // the rights are checked below
 		j = v.Job
 	}
+
 	if err == nil && jobs.Serves(ctx, j.Kind) && !jobs.Reserved(j.Kind) {
 		return id, nil
 	}

@@ -14,6 +14,7 @@ import (
 func (r *Registrar) AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error) {
 	r.changeMu.Lock()
 	defer r.changeMu.Unlock()
+
 	behind := r.commit.Pair.Behind()
 	all, err := r.catalog.Programs(ctx)
 	if err != nil {
@@ -23,10 +24,12 @@ func (r *Registrar) AddProgram(ctx context.Context, p jobs.Program, files []jobs
 	if behind != nil && !isNewVersion {
 		return p, jobs.Durability{}, behind
 	}
+
 	o, err := prepareRegistration(all, &p, files)
 	if err != nil {
 		return p, jobs.Durability{}, err
 	}
+
 	if p.HasHandlers() {
 		if problem := r.catalog.HandlerProblem(&p); problem != "" {
 			return p, jobs.Durability{}, jobs.Errorf(jobs.CodeConflict, "cannot register %s: %s", p.Name, problem)
@@ -35,6 +38,7 @@ func (r *Registrar) AddProgram(ctx context.Context, p jobs.Program, files []jobs
 	if err := checkConflicts(all, &p); err != nil {
 		return p, jobs.Durability{}, cmp.Or(behind, err)
 	}
+
 	out, err := r.submit(ctx, []jobs.Order{o}, jobs.AckDefault)
 	if err == nil && out[0].Err == nil {
 		err = r.removeSuperseded(ctx, p.Name)
@@ -42,6 +46,7 @@ func (r *Registrar) AddProgram(ctx context.Context, p jobs.Program, files []jobs
 	if err != nil {
 		return p, jobs.Durability{}, err
 	}
+
 	p.AddedAt = out[0].Job.CreatedAt
 	return p, out[0].Durability, out[0].Err
 }
@@ -75,6 +80,7 @@ func prepareRegistration(all jobs.Programs, p *jobs.Program, files []jobs.OrderF
 		}
 		existing, p.Version = all.Named(p.Name), strconv.Itoa(last+1)
 	}
+
 	o, err := p.Order(files)
 	if err != nil {
 		return o, err
@@ -83,6 +89,7 @@ func prepareRegistration(all jobs.Programs, p *jobs.Program, files []jobs.OrderF
 	if err != nil {
 		return o, err
 	}
+
 	kept, err := jobs.ProgramOf(action)
 	switch p.Command, p.Files = kept.Command, kept.Files; {
 	case err != nil:
@@ -94,6 +101,7 @@ func prepareRegistration(all jobs.Programs, p *jobs.Program, files []jobs.OrderF
 	case len(all) >= jobs.MaxPrograms:
 		return o, jobs.Errorf(jobs.CodeConflict, "the limit of %d registered program versions is reached: remove some", len(all))
 	}
+
 	return p.Order(files)
 }
 
@@ -108,10 +116,12 @@ func (r *Registrar) RemoveRegistration(ctx context.Context, kind string, id jobs
 	if behind != nil && id == (jobs.ID{}) { // the peer may have other registrations with this name
 		return nil, d, behind
 	}
+
 	all, err := r.catalog.Programs(ctx)
 	if err != nil {
 		return nil, d, err
 	}
+
 	isNamed := func(p jobs.Program) bool { return p.Name == kind || p.Kind() == kind }
 	if id != (jobs.ID{}) {
 		i := slices.IndexFunc(all, func(p jobs.Program) bool { return p.ID == id && isNamed(p) })
@@ -120,6 +130,7 @@ func (r *Registrar) RemoveRegistration(ctx context.Context, kind string, id jobs
 		}
 		all, kind = all[i:i+1], all[i].Kind()
 	}
+
 	var ids []jobs.ID
 	for _, p := range all {
 		if isNamed(p) {
@@ -129,6 +140,7 @@ func (r *Registrar) RemoveRegistration(ctx context.Context, kind string, id jobs
 	if len(removed) == 0 {
 		return nil, d, jobs.Errorf(jobs.CodeNotFound, "no program %s is registered", kind)
 	}
+
 	if err = r.removeSuperseded(ctx, kind); err == nil { // first, or a superseded registration would become active
 		d, err = r.withdraw(ctx, ids)
 	}
@@ -144,10 +156,12 @@ func checkConflicts(all jobs.Programs, p *jobs.Program) error {
 		}
 		return conflict("%s is a sandboxed program: choose another name, or remove it first with 'workmanager program rm %[1]s'", p.Name)
 	}
+
 	others := slices.DeleteFunc(all.Handlers(), func(other jobs.Program) bool { return other.Name == p.Name })
 	if p.HasHandlers() && len(others) >= jobs.MaxHandlerPrograms {
 		return conflict("the limit of %d handler programs is reached: serve the kinds from one of them, or remove one with 'workmanager program rm NAME'", jobs.MaxHandlerPrograms)
 	}
+
 	for _, other := range others {
 		for _, kind := range other.Serves {
 			if slices.Contains(p.Serves, kind) {
@@ -158,10 +172,12 @@ func checkConflicts(all jobs.Programs, p *jobs.Program) error {
 			}
 		}
 	}
+
 	for _, kind := range p.Serves {
 		if other := all.Find(unversioned(kind)); other != nil {
 			return conflict("the kind %s belongs to the registered program %s: serve another kind, or remove it first with 'workmanager program rm %s'", kind, other.Kind(), other.Name)
 		}
 	}
+
 	return nil
 }

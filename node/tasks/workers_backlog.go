@@ -31,10 +31,12 @@ func (ws *Workers) Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error) {
 	if !ws.taskTable.HasProgramJobs() {
 		return nil, nil
 	}
+
 	r, err := ws.newBacklogReader(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	var all []jobs.ProgramBacklog
 	for _, k := range ws.taskTable.Kinds() {
 		b, isListed, err := r.read(ctx, k)
@@ -45,6 +47,7 @@ func (ws *Workers) Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error) {
 			all = append(all, b)
 		}
 	}
+
 	return all, nil
 }
 
@@ -59,6 +62,7 @@ func (ws *Workers) newBacklogReader(ctx context.Context) (_ *backlogReader, err 
 	if r.limits, err = ws.catalog.Limits(ctx); err != nil {
 		return nil, err
 	}
+
 	var served []string
 	for _, p := range r.programs.Handlers() {
 		served = append(served, p.Serves...)
@@ -66,11 +70,13 @@ func (ws *Workers) newBacklogReader(ctx context.Context) (_ *backlogReader, err 
 	if r.owners, err = r.taskTable.CountsByOwner(ctx, served); err != nil {
 		return nil, err
 	}
+
 	for a := range ws.allOffers() {
 		if len(served) > 0 && !ws.isBarred(a) {
 			r.requesters[a.kind] = append(r.requesters[a.kind], a)
 		}
 	}
+
 	return r, r.taskTable.EachLease(ctx, func(kind, owner string, task *jobs.Task) {
 		r.running[kind] = append(r.running[kind], jobs.RunningJob{Needs: task.Needs, Worker: task.Worker, Since: task.Since, Owner: owner})
 	})
@@ -85,6 +91,7 @@ func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b jobs.Prog
 	if b.Handler != nil {
 		b.Ended = r.owners[k.Kind][b.Handler.As].Ended
 	}
+
 	due := k.Queued - k.Delayed - int64(len(b.Running))
 	p := cmp.Or(b.Handler, r.programs.Find(k.Kind))
 	switch {
@@ -101,6 +108,7 @@ func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b jobs.Prog
 		isListed = true
 		err = r.readServed(ctx, &b, k, due)
 	}
+
 	p = cmp.Or(p, new(jobs.Program))
 	b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, jobs.DefaultExpect)
 	for i := range b.Queued {
@@ -109,6 +117,7 @@ func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b jobs.Prog
 	for i := range b.Running { // leased jobs of a paused or removed program still count
 		b.Running[i].Needs = plannedNeeds(p, b.Running[i].Needs)
 	}
+
 	return b, isListed || len(b.Running) > 0 || b.Unserved.Count > 0, err
 }
 
@@ -146,6 +155,7 @@ func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, 
 	for _, j := range b.Running {
 		waiting[j.Owner]--
 	}
+
 	if waiting[client] > 0 {
 		if b.Queued, err = r.taskTable.QueuedOf(ctx, k.Kind, client, waiting[client]-k.Delayed); err != nil {
 			return err
@@ -154,6 +164,7 @@ func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, 
 	for _, q := range b.Queued {
 		due -= q.Count
 	}
+
 	others := jobs.UnservedJobs{Cause: jobs.UnservedOtherClient}
 	for owner, n := range waiting {
 		if owner != client && n > 0 {
@@ -165,6 +176,7 @@ func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, 
 	if others.Count > 0 {
 		b.Unserved = others
 	}
+
 	for _, kind := range []string{k.Kind, ""} {
 		for _, a := range r.requesters[kind] {
 			if a.accepts(k.Kind, client, false) {
@@ -172,5 +184,6 @@ func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, 
 			}
 		}
 	}
+
 	return nil
 }

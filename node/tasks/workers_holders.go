@@ -35,6 +35,7 @@ func (ws *Workers) refreshHolders(ctx context.Context, now time.Time) {
 	if now.Sub(old.readAt).Abs() < holdersInterval {
 		return
 	}
+
 	next := &holderTable{readAt: now, byKind: map[string][]holder{}, seenAt: map[string]time.Time{}, running: map[string]int{}}
 	isAdded := map[workerKey]bool{}
 	var usage jobs.QuotaUsage
@@ -48,6 +49,7 @@ func (ws *Workers) refreshHolders(ctx context.Context, now time.Time) {
 			next.seenAt[h.worker] = h.seenAt
 		}
 	}
+
 	err := ws.taskTable.EachLease(ctx, func(kind, owner string, task *jobs.Task) {
 		if !task.IsRun(task.Worker) {
 			add(holder{workerKey{kind, owner, task.Worker}, task.Since, now})
@@ -57,6 +59,7 @@ func (ws *Workers) refreshHolders(ctx context.Context, now time.Time) {
 	if err != nil {
 		return
 	}
+
 	for _, ofKind := range old.byKind {
 		for _, h := range ofKind {
 			if now.Sub(h.seenAt).Abs() < activeWindow {
@@ -64,6 +67,7 @@ func (ws *Workers) refreshHolders(ctx context.Context, now time.Time) {
 			}
 		}
 	}
+
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.holders = next

@@ -26,6 +26,7 @@ func (ws *Workers) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 	if len(kinds) == 0 {
 		return nil, nil
 	}
+
 	var dueKinds []string
 	for _, k := range kinds {
 		if k.Queued > k.Delayed {
@@ -36,10 +37,12 @@ func (ws *Workers) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	leased, err := ws.taskTable.LeasedKinds(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range kinds {
 		k := &kinds[i]
 		k.Leased = min(leased[k.Kind], k.Queued)
@@ -49,10 +52,12 @@ func (ws *Workers) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 			k.Queued += r.Unsubmitted
 			k.Growing = k.Growing || r.Growing
 		}
+
 		if p := c.programs.Find(k.Kind); p != nil {
 			k.Program = p.Kind()
 		}
 		k.Limit = c.Limits.Of(k.Kind)
+
 		s, err := c.Service(ctx, Waiting{Kind: k.Kind, Due: k.Queued - k.Delayed, NotDue: k.Leased + k.Delayed})
 		if err != nil {
 			return nil, err
@@ -60,6 +65,7 @@ func (ws *Workers) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 		k.Workers, k.Unserved = len(s.Workers), s.Unserved
 		k.WorkerNames = s.Workers[:min(len(s.Workers), maxWorkerNames)]
 	}
+
 	return kinds, nil
 }
 
@@ -69,6 +75,7 @@ func kindsWithoutJobs(known []jobs.KindCount, offers map[workerKey]offer) []jobs
 	for _, k := range known {
 		isListed[k.Kind] = true
 	}
+
 	var idle []workerKey
 	for a := range offers {
 		if a.kind != "" && !jobs.Reserved(a.kind) && !isListed[a.kind] {
@@ -76,6 +83,7 @@ func kindsWithoutJobs(known []jobs.KindCount, offers map[workerKey]offer) []jobs
 		}
 	}
 	slices.SortFunc(idle, func(a, b workerKey) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.owner, b.owner)) })
+
 	var counts []jobs.KindCount
 	var usage jobs.QuotaUsage
 	for _, a := range idle {
@@ -84,6 +92,7 @@ func kindsWithoutJobs(known []jobs.KindCount, offers map[workerKey]offer) []jobs
 			counts = append(counts, jobs.KindCount{Kind: a.kind})
 		}
 	}
+
 	return counts
 }
 
@@ -126,24 +135,28 @@ func (ws *Workers) newCensus(ctx context.Context, kinds []string, offers map[wor
 		live:    map[string][]jobs.LiveRun{},
 		ready:   map[string]map[string][]jobs.Needs{},
 	}
+
 	for a, o := range offers {
 		c.offers[a.kind] = append(c.offers[a.kind], keyedOffer{a, o.resources, ws.isBarred(a)})
 	}
 	// The workers that accept any kind appear in every kind's sorted list of names. Sorting them once here makes those
 	// later sorts quick.
 	slices.SortFunc(c.offers[""], func(a, b keyedOffer) int { return cmp.Compare(a.worker, b.worker) })
+
 	if c.Running, err = ws.browser.RunningAttempts(ctx); err != nil {
 		return nil, err
 	}
 	for _, a := range c.Running {
 		c.running[a.Kind] = append(c.running[a.Kind], a)
 	}
+
 	if c.programs, err = ws.catalog.Programs(ctx); err != nil {
 		return nil, err
 	}
 	if c.Limits, err = ws.registry.Limits(ctx); err != nil {
 		return nil, err
 	}
+
 	live, err := ws.browser.LiveRuns(ctx, jobs.Filter{})
 	for _, r := range live {
 		c.live[r.Kind] = append(c.live[r.Kind], r)
@@ -192,10 +205,12 @@ func (c *Census) readReadyNeeds(ctx context.Context, owner string) (map[string][
 	if owner == "" {
 		return c.workers.taskTable.ReadyNeedsOf(ctx, c.kinds, "")
 	}
+
 	open, err := c.openJobs(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	ofAll, hasReadAll := c.ready[""]
 	byKind := map[string][]jobs.Needs{}
 	var unread []string
@@ -208,6 +223,7 @@ func (c *Census) readReadyNeeds(ctx context.Context, owner string) (map[string][
 			unread = append(unread, kind)
 		}
 	}
+
 	read, err := c.workers.taskTable.ReadyNeedsOf(ctx, unread, owner)
 	maps.Copy(byKind, read)
 	return byKind, err

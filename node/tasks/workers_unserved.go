@@ -74,6 +74,7 @@ func (c *Census) candidates(q Waiting) []candidate {
 			holders[a.Worker] = a.Owner
 		}
 	}
+
 	offers := slices.Concat(c.offers[q.Kind], c.offers[""])
 	all := make([]candidate, 0, len(offers))
 	leaseOnlyHolders := maps.Clone(holders) // the holders without a request or a heartbeat
@@ -85,6 +86,7 @@ func (c *Census) candidates(q Waiting) []candidate {
 			all = append(all, w)
 		}
 	}
+
 	program := c.programs.Find(q.Kind)
 	for _, o := range offers {
 		if !o.requestsKind(q.Kind, program != nil) {
@@ -96,6 +98,7 @@ func (c *Census) candidates(q Waiting) []candidate {
 		}
 		add(w, o.isBarred)
 	}
+
 	isQuarantined := c.workers.roster.IsQuarantined
 	for _, r := range c.live[q.Kind] {
 		for _, name := range r.Workers {
@@ -105,6 +108,7 @@ func (c *Census) candidates(q Waiting) []candidate {
 	for name, owner := range leaseOnlyHolders {
 		add(candidate{name: name, owner: owner, source: fromLease}, isQuarantined(name))
 	}
+
 	return all
 }
 
@@ -114,18 +118,21 @@ func (c *Census) Service(ctx context.Context, q Waiting) (s Service, err error) 
 	if len(workers) == 0 {
 		return Service{Unserved: q.Due}, nil
 	}
+
 	var ready []jobs.Needs
 	if q.Due > 0 {
 		if ready, err = c.readyNeeds(ctx, q.Kind, q.Owner); err != nil {
 			return s, err
 		}
 	}
+
 	if s.Workers, err = c.matchingWorkers(ctx, q, workers, ready); err != nil {
 		return s, err
 	}
 	if len(s.Workers) == 0 && !hasHolder(workers) { // no job is served, so none needs counting
 		return Service{Unserved: q.Due}, nil
 	}
+
 	mayBeUnserved := func(n jobs.Needs) bool { return !mayLease(workers, q.Owner, n) }
 	if slices.ContainsFunc(ready, mayBeUnserved) {
 		s.Unserved, err = c.countUnserved(ctx, q, workers, ready)
@@ -146,6 +153,7 @@ func (c *Census) matchingWorkers(ctx context.Context, q Waiting, workers []candi
 		if w.source == fromLease {
 			continue
 		}
+
 		isUseful := w.isBusy || w.source == fromHeartbeat || len(ready) == 0
 		if !isUseful {
 			ownerNeeds, err := c.readyNeeds(ctx, q.Kind, cmp.Or(w.owner, q.Owner))
@@ -158,6 +166,7 @@ func (c *Census) matchingWorkers(ctx context.Context, q Waiting, workers []candi
 			names = append(names, w.name)
 		}
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names), nil
 }
@@ -169,11 +178,13 @@ func (c *Census) countUnserved(ctx context.Context, q Waiting, workers []candida
 	if err != nil {
 		return 0, err
 	}
+
 	open := byKind[q.Kind]
 	for owner := range open {
 		if q.Owner != "" && owner != q.Owner {
 			continue
 		}
+
 		var count int64
 		isServed := false
 		for _, n := range ready {
@@ -187,6 +198,7 @@ func (c *Census) countUnserved(ctx context.Context, q Waiting, workers []candida
 			}
 			count += inClass
 		}
+
 		// Jobs without an owner have no index, so CountReadyOf searches only the first MaxReadyCount jobs of a class.
 		isSampled := owner == "" && q.Due > store.MaxReadyCount
 		isLowerBound := isSampled || count >= store.MaxReadyCount
@@ -195,6 +207,7 @@ func (c *Census) countUnserved(ctx context.Context, q Waiting, workers []candida
 		}
 		total += count
 	}
+
 	return total, nil
 }
 

@@ -43,6 +43,7 @@ func newAxis(items []item) (a axis) {
 			busy = append(busy, period{at: it.At, start: it.start, end: end})
 		}
 	}
+
 	var maxKeptGap float64
 	var gaps []float64
 	for i, p := range busy {
@@ -54,6 +55,7 @@ func newAxis(items []item) (a axis) {
 		slices.SortFunc(gaps, func(a, b float64) int { return cmp.Compare(b, a) })
 		maxKeptGap = max(maxKeptGap, gaps[maxPeriods-1])
 	}
+
 	for i, p := range busy {
 		if i == 0 || p.start-busy[i-1].end > maxKeptGap {
 			p.position = a.length
@@ -63,6 +65,7 @@ func newAxis(items []item) (a axis) {
 		last.end = p.end
 		a.length = last.position + last.end - last.start
 	}
+
 	return a
 }
 

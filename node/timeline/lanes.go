@@ -69,6 +69,7 @@ func assignLanes(items []item) []api.TimelineHost {
 			lanes[i] = p.assignLane(it, cmp.Or(it.Host, it.Worker, unknownWorker))
 		}
 	}
+
 	// A worker reports host and slot when an attempt ends. Until then any of its idle lanes will do.
 	idle, hostOf := p.slotsByWorker()
 	for _, i := range unplaced {
@@ -79,6 +80,7 @@ func assignLanes(items []item) []api.TimelineHost {
 			lanes[i] = p.assignLane(it, cmp.Or(hostOf[it.Worker], it.Worker, unknownWorker))
 		}
 	}
+
 	hosts := p.numberLanes()
 	for i, l := range lanes {
 		items[i].host, items[i].lane = l.host, l.index
@@ -109,11 +111,13 @@ func (p *laneAssigner) assignLane(it *item, name string) *lane {
 	if p.groups[name] == nil && len(p.groups) >= maxHosts-1 {
 		name, slot = otherHosts, 0
 	}
+
 	g := p.groups[name]
 	if g == nil {
 		g = &group{laneHeaps: map[int]*laneHeap{}}
 		p.groups[name] = g
 	}
+
 	key := slot
 	if slot == 0 && it.State == Lost {
 		key = lostSlot
@@ -126,6 +130,7 @@ func (p *laneAssigner) assignLane(it *item, name string) *lane {
 		t = &laneHeap{}
 		g.laneHeaps[key] = t
 	}
+
 	if len(*t) > 0 {
 		l, start := (*t)[0], it.start
 		if slot > 0 && l.worker == it.Worker {
@@ -137,6 +142,7 @@ func (p *laneAssigner) assignLane(it *item, name string) *lane {
 			return l
 		}
 	}
+
 	l := &lane{slot: slot, end: it.end, worker: it.Worker}
 	heap.Push(t, l)
 	g.lanes, p.lanes = append(g.lanes, l), p.lanes+1

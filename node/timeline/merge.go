@@ -17,12 +17,14 @@ func (l *Layout) bars(q api.TimelineQuery) []api.TimelineBar {
 	if q.To > 0 {
 		g.to = min(q.To, g.to)
 	}
+
 	isSelected := make([]bool, len(l.hosts))
 	for i, h := range l.hosts {
 		if isSelected[i] = q.Host == "" || q.Host == h.Name; isSelected[i] {
 			g.lanes[i] = len(h.Slots)
 		}
 	}
+
 	var byState [numStates][]*item
 	total := 0
 	for i := range l.items {
@@ -30,6 +32,7 @@ func (l *Layout) bars(q api.TimelineQuery) []api.TimelineBar {
 			byState[it.State], total = append(byState[it.State], it), total+1
 		}
 	}
+
 	// A state may get only a quarter of limit. This minimum makes that enough for one bar on each host.
 	limit := max(q.Limit, api.DefaultTimelineBars)
 	bars := []api.TimelineBar{}
@@ -40,6 +43,7 @@ func (l *Layout) bars(q api.TimelineQuery) []api.TimelineBar {
 		}
 		bars = append(bars, g.merge(items, budget)...)
 	}
+
 	slices.SortStableFunc(bars, func(a, b api.TimelineBar) int { return cmp.Compare(a.Start, b.Start) })
 	return bars
 }

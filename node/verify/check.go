@@ -104,12 +104,14 @@ func (v *Verifier) Run(ctx context.Context) error {
 	if err := worker.LowerPriority(); err != nil {
 		v.log.Debug("cannot lower the priority of the verifier", "err", err)
 	}
+
 	for {
 		if err := v.Check(ctx); err != nil && ctx.Err() == nil && v.jobTable.Err() == nil {
 			v.log.Warn("cannot verify a value, will retry", "err", err)
 			_ = ctxtime.Sleep(ctx, retryAfter) // the loop checks ctx
 			continue
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -227,17 +229,20 @@ func (v *Verifier) prepare(ctx context.Context, c *check) (bool, error) {
 		if err != nil {
 			return false, err
 		}
+
 		v.mu.Lock()
 		if !c.claimsLoaded {
 			c.claimsLoaded, c.claims = true, append(c.claims, v.claimsAboutJob(c.id, j.Iterations)...)
 		}
 		unclaimed := len(c.claims) == 0
 		v.mu.Unlock()
+
 		if !found || j.Purged || j.Rank == jobs.Cancelled || j.Verified && unclaimed && j.Rungs == "" {
 			v.removeCheck(c)
 			v.clearStoredCheck(c)
 			return false, nil
 		}
+
 		end = j.Iterations
 		c.v1, c.iterations, c.from = j.V1, end, jobs.Progress{Done: 1, Value: j.V1}
 		for _, p := range j.Ladder() {
@@ -246,6 +251,7 @@ func (v *Verifier) prepare(ctx context.Context, c *check) (bool, error) {
 			}
 		}
 	}
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	c.stops = append(stops, end)
@@ -383,6 +389,7 @@ func (v *Verifier) correctJob(ctx context.Context, c *check) error {
 	if err != nil {
 		return err
 	}
+
 	e := effects[0]
 	switch {
 	case !e.Found || e.Job.Purged || e.Job.Rank != jobs.Completed || e.Job.V1 != c.v1 || e.Job.Iterations != c.iterations:
@@ -401,6 +408,7 @@ func (v *Verifier) correctJob(ctx context.Context, c *check) error {
 	case c.reason == disputed:
 		v.settled.Add(1)
 	}
+
 	if before.Rungs != e.Job.Rungs {
 		v.wrong.Add(1)
 		v.Alarm(c.id, "the kept checkpoints were wrong")

@@ -322,16 +322,19 @@ func (v *Verifier) QuarantineList(ctx context.Context) (api.QuarantineList, erro
 		}
 		return b.Since.Compare(a.Since)
 	})
+
 	out := api.QuarantineList{Quarantines: make([]api.Quarantine, 0, len(rows)), Replicated: true}
 	for _, r := range rows {
 		out.Quarantines = append(out.Quarantines, quarantineStatus(r))
 	}
+
 	if v.peer.Paired() {
 		ctx, cancel := context.WithTimeout(ctx, shareTimeout)
 		defer cancel()
 		same, err := v.peer.ShareQuarantines(ctx)
 		out.Replicated = same && err == nil
 	}
+
 	return out, nil
 }
 
@@ -341,6 +344,7 @@ func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason s
 	if err := jobs.CheckWorker("query", worker); err != nil {
 		return err
 	}
+
 	barred := do == api.QuarantineAdd
 	subjects := []jobs.Subject{{Worker: worker}}
 	if !barred || worker == v.node || worker == v.peer.Peer().Node {
@@ -349,6 +353,7 @@ func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason s
 	if reason == "" {
 		reason = "ordered by an operator"
 	}
+
 	var rows []jobs.Quarantine
 	v.mu.Lock()
 	for _, s := range subjects {
@@ -357,12 +362,14 @@ func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason s
 		}
 	}
 	v.mu.Unlock()
+
 	switch {
 	case len(rows) == 0 && barred:
 		return nil // already quarantined: the first reason is kept
 	case len(rows) == 0:
 		return jobs.Errorf(jobs.CodeNotFound, "worker %s is not quarantined", worker)
 	}
+
 	requeued, err := v.commitAndMerge(ctx, rows)
 	if err != nil {
 		return err
@@ -370,6 +377,7 @@ func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason s
 	if err := v.Save(ctx); err != nil {
 		v.log.Warn("cannot discard the progress of quarantined workers; will retry", "err", err)
 	}
+
 	if barred {
 		v.log.Warn("worker quarantined by an operator: it gets no more leases from either node", "worker", worker, "by", by, "reason", reason, "jobs", requeued)
 	} else {
@@ -417,11 +425,13 @@ func (v *Verifier) Status() api.AuditStatus {
 	rows, _ := v.Quarantines()
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	st := api.AuditStatus{
 		Rate: v.rate, Checked: v.checked.Load(), Wrong: v.wrong.Load(), Settled: v.settled.Load(), Skipped: v.skipped.Load(),
 		Disputed: len(v.disputes), Doubted: max(v.stored-len(v.disputes), len(v.suspects)), Samples: len(v.samples), Running: v.running.Load(),
 		Quarantined: []api.Quarantine{}, Alarms: []api.Alarm{},
 	}
+
 	for _, q := range rows {
 		if q.Barred {
 			st.Quarantined = append(st.Quarantined, quarantineStatus(q))
@@ -429,6 +439,7 @@ func (v *Verifier) Status() api.AuditStatus {
 	}
 	slices.SortStableFunc(st.Quarantined, func(a, b api.Quarantine) int { return b.At.Compare(a.At) })
 	st.Quarantined = st.Quarantined[:min(len(st.Quarantined), maxListedQuarantines)]
+
 	for _, b := range slices.Backward(v.alarms) {
 		st.Alarms = append(st.Alarms, api.Alarm{ID: b.job.String(), What: b.text, At: b.at.UTC()})
 	}

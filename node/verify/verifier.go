@@ -164,11 +164,13 @@ func (v *Verifier) Sample(worker string, r *jobs.Report, from jobs.Progress, kee
 	if v.rate <= 0 || to.Done <= from.Done || to.Done > r.Iterations || from.Done < 1 {
 		return
 	}
+
 	n := to.Done - from.Done
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.sampleBudget = min(v.sampleBudget+v.rate*float64(n), maxSampleBudget)
 	rec := v.worker(worker)
+
 	switch {
 	case rec.checks < initialChecks && n <= initialCheckIterations:
 		rec.checks++
@@ -184,11 +186,13 @@ func (v *Verifier) Sample(worker string, r *jobs.Report, from jobs.Progress, kee
 		v.skipped.Add(1)
 		return
 	}
+
 	c := &check{reason: sampled, id: r.ID, v1: r.V1, iterations: r.Iterations, from: from, claims: []claim{v.claimOf(lease.Claim{Worker: worker, Start: from, At: to})}}
 	for i := range min(r.Rungs.Len(), int(keep)-r.RungsFrom) {
 		at := jobs.Progress{Done: jobs.RungAt(r.Iterations, int(keep), r.RungsFrom+i), Value: r.Rungs.At(i)}
 		c.claims = append(c.claims, v.claimOf(lease.Claim{Worker: worker, Start: from, At: at}))
 	}
+
 	v.samples = append(v.samples, c)
 	v.signal()
 }
@@ -247,6 +251,7 @@ func (v *Verifier) Disagreed(local, remote, merged jobs.Job) {
 		v.addAlarm(id, "two values at one checkpoint: the job is rolled back to v1")
 		return
 	}
+
 	v.addAlarm(id, "the two nodes had different values")
 	// There is nothing to recompute if one of the two values is already verified and no local worker can be at fault.
 	if local.Verified != remote.Verified && local.Rungs == remote.Rungs && !v.wasReportedHere(id) {
@@ -257,5 +262,6 @@ func (v *Verifier) Disagreed(local, remote, merged jobs.Job) {
 		}
 		return
 	}
+
 	v.Dispute(id)
 }

@@ -53,11 +53,13 @@ func (f *fileCache) copyFiles(ctx context.Context, files []client.TaskFile, read
 	if len(files) == 0 {
 		return nil
 	}
+
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return fmt.Errorf("open the job's directory: %w", err)
 	}
 	defer root.Close()
+
 	for _, file := range files {
 		err := jobs.CheckPath("job", file.Path)
 		if err == nil {
@@ -66,11 +68,13 @@ func (f *fileCache) copyFiles(ctx context.Context, files []client.TaskFile, read
 		if err == nil {
 			err = f.copy(ctx, file, read, root)
 		}
+
 		if isStorageError(err) { // the cache fills the disk, or its files were deleted
 			f.evictUnused()
 			_ = root.Remove(file.Path) // the file may not exist
 			err = downloadTo(ctx, file, read, root)
 		}
+
 		if isNoSpace(err) {
 			return fmt.Errorf("the worker's temporary directory has no room for %s, of %d MiB: %w", file.Path, (file.Size+1<<20-1)>>20, err)
 		}
@@ -78,6 +82,7 @@ func (f *fileCache) copyFiles(ctx context.Context, files []client.TaskFile, read
 			return fmt.Errorf("get file %s of the job: %w", file.Path, err)
 		}
 	}
+
 	return nil
 }
 
@@ -87,11 +92,13 @@ func (f *fileCache) copy(ctx context.Context, file client.TaskFile, read fileRea
 	if err := entry.fetch(ctx, file, read); err != nil {
 		return err
 	}
+
 	in, err := os.Open(entry.name)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
+
 	out, err := createJobFile(file, to)
 	if err != nil {
 		return err
@@ -156,17 +163,20 @@ func (f *fileCache) acquire(file client.TaskFile) *cachedFile {
 // half of the available space (free space plus the cache).
 func (f *fileCache) release(sum jobs.Value, entry *cachedFile) {
 	volume, err := disk.Stat(f.dir)
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	spaceLimit := f.bytes
 	if err == nil && volume.Total > 0 {
 		spaceLimit = (volume.Free + f.bytes) / 2
 	}
+
 	entry.users--
 	entry.used = time.Now()
 	if entry.users == 0 && !entry.isFetched { // with no users, no download is running, so isFetched needs no lock
 		f.remove(sum, entry)
 	}
+
 	isOverMax := func() bool { return f.bytes > f.max && len(f.files) > 1 }
 	for isOverMax() || f.bytes > spaceLimit {
 		var oldest *cachedFile
@@ -179,6 +189,7 @@ func (f *fileCache) release(sum jobs.Value, entry *cachedFile) {
 				oldest, oldestSum = k, sum
 			}
 		}
+
 		if oldest == nil {
 			return
 		}

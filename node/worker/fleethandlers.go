@@ -62,10 +62,12 @@ func (f *fleetHandlers) run(ctx, leasing context.Context) {
 		f.versions.Go(func() { v.run(ctx, leasing) })
 		return v
 	}
+
 	for needsCredentials := true; leasing.Err() == nil; {
 		for _, p := range f.programs {
 			p.promote()
 		}
+
 		report := api.HandlerReport{Versions: f.reports(), NeedsCredentials: needsCredentials}
 		assignments, err := f.nodes.Poll(leasing, report)
 		if err == nil {
@@ -73,6 +75,7 @@ func (f *fleetHandlers) run(ctx, leasing context.Context) {
 		} else if !errors.Is(err, client.ErrNoHandlers) && leasing.Err() == nil {
 			f.cfg.Log.Warn("cannot ask for handler programs; retrying", "err", err)
 		}
+
 		if needsCredentials && !report.NeedsCredentials {
 			continue
 		}
@@ -96,6 +99,7 @@ func (f *fleetHandlers) reports() (reports []api.HandlerVersion) {
 			}
 		}
 	}
+
 	f.started = slices.DeleteFunc(f.started, func(v *handlerVersion) bool { return !isCurrent[v] && v.pool.Running() == 0 })
 	for _, v := range f.started {
 		if !isCurrent[v] && len(reports) < maxReportedVersions {
@@ -120,6 +124,7 @@ func (f *fleetHandlers) apply(assignments []api.HandlerProgram, start func(api.H
 	for _, assignment := range assignments {
 		byName[assignment.Name] = append(byName[assignment.Name], assignment)
 	}
+
 	for name, p := range f.programs {
 		if byName[name] == nil {
 			p.newest.stop(nil)
@@ -127,9 +132,11 @@ func (f *fleetHandlers) apply(assignments []api.HandlerProgram, start func(api.H
 			delete(f.programs, name)
 		}
 	}
+
 	for name, assignments := range byName {
 		assignment := slices.MaxFunc(assignments, compareAssignments)
 		p := cmp.Or(f.programs[name], &handlerProgram{})
+
 		// The credential is still valid if a node reports, for the same client, the token for which it was issued.
 		hasLiveToken := slices.ContainsFunc(assignments, func(o api.HandlerProgram) bool { return o.As == assignment.As && o.TokenID == p.tokenID })
 		if !hasLiveToken || time.Now().After(p.renewAt) {
@@ -140,6 +147,7 @@ func (f *fleetHandlers) apply(assignments []api.HandlerProgram, start func(api.H
 			p.credential, p.tokenID = assignment.Credential, assignment.TokenID
 			p.renewAt = time.Now().Add(max(time.Until(assignment.CredentialEnds)/2, f.interval))
 		}
+
 		assignment.Credential = p.credential
 		f.programs[name] = p
 		p.setNewest(assignment, start)
@@ -147,6 +155,7 @@ func (f *fleetHandlers) apply(assignments []api.HandlerProgram, start func(api.H
 		p.newest.configure(p.credential)
 		p.serving.configure(p.credential)
 	}
+
 	return needsCredentials
 }
 
@@ -161,6 +170,7 @@ func (p *handlerProgram) setNewest(assignment api.HandlerProgram, start func(api
 	if p.newest.matches(assignment) {
 		return
 	}
+
 	p.promote()
 	if p.newest != p.serving {
 		p.newest.stop(nil)
@@ -169,10 +179,12 @@ func (p *handlerProgram) setNewest(assignment api.HandlerProgram, start func(api
 		p.newest = p.serving
 		return
 	}
+
 	p.newest = start(assignment)
 	if p.serving == nil {
 		return
 	}
+
 	// The serving version is no longer registered if the nodes assign an older one, or another with the same number.
 	wasRemoved := p.serving.AddedAt.After(assignment.AddedAt) || p.serving.Kind == assignment.Kind
 	if wasRemoved || p.serving.As != assignment.As {

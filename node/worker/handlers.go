@@ -37,6 +37,7 @@ func workWithHandlers(ctx context.Context, cfg hashworker.Config, cl *client.Cli
 	if err != nil {
 		return fmt.Errorf("find the handlers' command: %w", err)
 	}
+
 	pool := handler.NewPool(handler.Config{
 		Slots: cfg.Cores, PerProcess: h.PerProcess, MaxRSS: h.MaxRSS, Timing: h.timing, Log: cfg.Log,
 		Command: func() (command.Command, error) {
@@ -44,6 +45,7 @@ func workWithHandlers(ctx context.Context, cfg hashworker.Config, cl *client.Cli
 			return command.Command{Path: path, Args: h.Command, Env: env}, err
 		},
 	})
+
 	w := &programWorker{log: cfg.Log, client: cl, name: cfg.Name, options: o, handlers: pool}
 	err = w.work(ctx, cfg, w.runHandlers)
 	if e, ok := errors.AsType[*handler.StartError](err); ok && handler.CauseLine(e.Output) != "" {
@@ -72,6 +74,7 @@ func handlerEnv(env, nodes []string, caFile, token string) ([]string, error) {
 		scheme = "https://"
 		env = setVariable(env, "WORKMANAGER_CA", path)
 	}
+
 	nodes = slices.Clone(nodes)
 	for i, node := range nodes {
 		if !strings.Contains(node, "://") {
@@ -79,6 +82,7 @@ func handlerEnv(env, nodes []string, caFile, token string) ([]string, error) {
 		}
 	}
 	env = setVariable(env, "WORKMANAGER_NODE", strings.Join(nodes, ","))
+
 	if token != "" {
 		env = setVariable(env, "WORKMANAGER_TOKEN", token)
 	}
@@ -91,6 +95,7 @@ func (w *programWorker) runHandlers(ctx, leasing context.Context, n int) error {
 	var serving sync.WaitGroup
 	var poolErr, slotsErr error
 	serving.Go(func() { poolErr = w.handlers.Serve() })
+
 	if w.awaitHandlers(leasing) {
 		for _, name := range w.handlers.Kinds() {
 			w.kinds = append(w.kinds, Kind{Name: name, Command: "handler"})
@@ -102,6 +107,7 @@ func (w *programWorker) runHandlers(ctx, leasing context.Context, n int) error {
 		}
 		slotsErr = w.runSlots(ctx, leasing, n)
 	}
+
 	w.handlers.Retire(nil)
 	serving.Wait()
 	return cmp.Or(poolErr, slotsErr)
@@ -130,6 +136,7 @@ func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, 
 	if err != nil {
 		return nil, err
 	}
+
 	workDir, _ := w.space.current()
 	log := new(command.Tail)
 	defer relayLog(ctx, job.Lease, log)()
@@ -138,6 +145,7 @@ func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, 
 	if !handlerJob.IsStarted {
 		job.Lease.SetUnstarted()
 	}
+
 	switch {
 	case err == nil:
 		return result, nil
@@ -148,6 +156,7 @@ func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, 
 	case errors.Is(err, handler.ErrLocal):
 		return result, classifyMachineFault(err, workDir, func() {})
 	}
+
 	// Unlike exec.NewFailure, this does not classify the failure by the handler's message.
 	failure := &exec.Failure{Err: err}
 	failure.Reason, failure.Stderr = err.Error(), result.Stderr

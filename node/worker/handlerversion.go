@@ -143,6 +143,7 @@ func (v *handlerVersion) run(ctx, leasing context.Context) {
 func (v *handlerVersion) install(ctx context.Context, space *workspace) error {
 	v.fleet.activity.addRunning(1)
 	defer v.fleet.activity.addRunning(-1)
+
 	var files []client.TaskFile
 	for _, f := range v.Files {
 		sum, err := jobs.ParseValue(f.SHA512)
@@ -151,12 +152,14 @@ func (v *handlerVersion) install(ctx context.Context, space *workspace) error {
 		}
 		files = append(files, client.TaskFile{Path: f.Path, Sum: sum, Executable: f.Executable})
 	}
+
 	dir, cache := space.current()
 	defer cache.evictUnused()
 	v.home = filepath.Join(dir, "home")
 	read := func(ctx context.Context, f client.TaskFile, w io.Writer) error {
 		return v.fleet.nodes.ReadFile(ctx, v.Kind, f, w)
 	}
+
 	for deadline := time.Now().Add(downloadRetryTimeout); ; {
 		if err := errors.Join(os.RemoveAll(v.home), os.Mkdir(v.home, 0o700)); err != nil {
 			return err
@@ -165,6 +168,7 @@ func (v *handlerVersion) install(ctx context.Context, space *workspace) error {
 		if err == nil || ctx.Err() != nil || isNoSpace(err) || time.Now().After(deadline) {
 			return cmp.Or(ctx.Err(), err)
 		}
+
 		v.log.Warn("cannot download a handler program; retrying", "err", err)
 		select {
 		case <-time.After(v.fleet.interval):
@@ -197,6 +201,7 @@ func (v *handlerVersion) command() (command.Command, error) {
 // fail records why the version has failed. This worker does not retry a failed version.
 func (v *handlerVersion) fail(err error) {
 	v.pool.Retire(nil)
+
 	reason := err.Error()
 	var stderr []byte
 	if e, ok := errors.AsType[*handler.StartError](err); ok {
@@ -206,7 +211,9 @@ func (v *handlerVersion) fail(err error) {
 		reason = "installing --worker-packages has failed, and then " + reason
 		stderr = slices.Concat(exec.Tail(apt, maxVersionStderr/2), exec.Tail(stderr, maxVersionStderr/2))
 	}
+
 	v.log.Error("a handler program has failed to start", "err", reason, "output", string(stderr))
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.state.State = api.HandlerFailed

@@ -36,6 +36,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	defer job.Close()
 	w.activity.addRunning(1)
 	defer w.activity.addRunning(-1)
+
 	log := func(level slog.Level, msg string, args ...any) {
 		if w.log.Enabled(ctx, level) {
 			w.log.With("kind", job.Kind, "job", job.ID, "name", job.Name).Log(ctx, level, msg, args...)
@@ -47,6 +48,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 			log(slog.LevelWarn, "the node has no room for the output; sending it again", "limit", jobs.MaxOutputWait, "err", refusal)
 		})
 	}
+
 	var result *exec.Result
 	defer func() { result.Close() }()
 	err := Drive(ctx, workerLease{job.Lease, w}, func(ctx context.Context) (*exec.Result, error) {
@@ -55,6 +57,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 			job.Lease.SetUnstarted()
 			return nil, fmt.Errorf("%w: %w", exec.ErrRelease, err)
 		}
+
 		start := time.Now()
 		oom := w.watchOOM(job, t)
 		if w.handlers != nil {
@@ -66,6 +69,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		if errors.Is(err, client.ErrFileUnavailable) {
 			err = fmt.Errorf("%w: %w", exec.ErrRelease, err)
 		}
+
 		elapsed := time.Since(start)
 		if result == nil { // no program was started
 			job.Lease.SetUnstarted()
@@ -75,9 +79,11 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		w.scheduler.free(t, elapsed, err == nil && result.Output.Size() <= maxBatchedOutput)
 		return result, err
 	}, onNoRoom)
+
 	if warning := result.Warning(); warning != "" {
 		log(slog.LevelWarn, "child processes outlived the program", "detail", warning)
 	}
+
 	_, isRefused := errors.AsType[*ReportError](err)
 	switch {
 	case err == nil && job.Lease.IsIgnored():
@@ -107,6 +113,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	default:
 		log(slog.LevelWarn, "job failed", "err", err)
 	}
+
 	return nil
 }
 
@@ -115,6 +122,7 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 	if err := w.checkAllowed(kind, &job.Leased); err != nil {
 		return nil, err
 	}
+
 	workDir, cache := w.space.current()
 	input, stdin, err := job.OpenInput(ctx)
 	if err != nil {
@@ -126,6 +134,7 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 		}
 		defer stdin.Close()
 	}
+
 	defer s.dir.clean()
 	var c command.Command
 	if err = s.dir.prepare(ctx, workDir, cache, job.Files, job.ReadFile); err == nil {
@@ -137,6 +146,7 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil { // the job may have been cancelled meanwhile
 		return nil, err
 	}
+
 	if !w.isRegistered {
 		c.Env = setVariable(c.Env, JobIDVariable, job.ID.String())
 		c.Env = setVariable(c.Env, JobAttemptVariable, strconv.Itoa(job.Attempt))
@@ -144,10 +154,12 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 	c.Dir = s.dir.Path()
 	c.Stdin = stdin
 	c.ListChanges = kind.RunsClientCommand()
+
 	result, err := s.executor.Execute(ctx, exec.Spec{Command: c, Timeout: job.Needs.Timeout, MaxOutput: exec.MaxOutput, TempDir: workDir})
 	if result.HasSurvivor || errors.Is(err, command.ErrSupervisorGone) { // a process may still write to the directory
 		s.dir.remove()
 	}
+
 	if w.isSnooze(result, err) {
 		return result, client.Snooze(snoozeTime(result.Stderr))
 	}
@@ -204,6 +216,7 @@ func (w *programWorker) command(kind Kind, job *client.Leased, dir string) (comm
 		args := append([]string{"sh", "-c", kind.Command, "sh"}, job.Args...) // the second "sh" is $0
 		return command.Command{Path: shell, Args: args, Env: env}, nil
 	}
+
 	var libraries string // relative to the job's directory
 	if w.isRegistered && len(job.Libraries) > 0 {
 		var err error
@@ -211,9 +224,11 @@ func (w *programWorker) command(kind Kind, job *client.Leased, dir string) (comm
 			return command.Command{}, err
 		}
 	}
+
 	if w.isSandboxed {
 		return w.sandboxCommand(job, libraries)
 	}
+
 	if libraries != "" {
 		env = exec.PrependLibraryPath(env, filepath.Join(dir, libraries))
 	}
@@ -221,6 +236,7 @@ func (w *programWorker) command(kind Kind, job *client.Leased, dir string) (comm
 	if err != nil {
 		return command.Command{}, err
 	}
+
 	for variable, value := range job.Env {
 		env = setVariable(env, variable, value)
 	}

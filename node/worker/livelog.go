@@ -24,18 +24,22 @@ func relayLog(ctx context.Context, lease *client.Lease, log *command.Tail) (stop
 		if !lease.IsWatched() {
 			return true
 		}
+
 		log.Watch()
 		ctx, cancel := context.WithTimeout(ctx, logTimeout)
 		defer cancel()
+
 		start, data := log.Since(offset)
 		chunk := api.LogChunk{Offset: start, Missing: max(start-offset, 0), Data: data}
 		receipt, err := lease.UploadLog(ctx, api.LeaseLog{Stderr: chunk, Ended: isLast})
 		if err != nil { // no immediate retry; if the bytes never arrive, the node tells watchers that they are missing
 			return true
 		}
+
 		offset = receipt.Stderr
 		return offset >= chunk.End()
 	}
+
 	running, end := context.WithCancel(ctx)
 	stopped := make(chan struct{})
 	// The worker learns of a watcher only from the response to a renewal, so there is nothing to upload before then.
@@ -48,6 +52,7 @@ func relayLog(ctx context.Context, lease *client.Lease, log *command.Tail) (stop
 			upload(true)
 		}
 	})
+
 	return func() {
 		end()
 		if !relay.Stop() {

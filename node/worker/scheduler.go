@@ -153,12 +153,14 @@ func (s *scheduler) nextRequest() request {
 	if s.evicted > 0 {
 		return request{}
 	}
+
 	size := min(s.size, s.allowedCores())
 	ahead, free := s.prefetchCount(), (size-s.cores+s.jobCores-1)/s.jobCores
 	maxRequests := min(s.targets(), s.resources.Cores) // one slot keeps the order, which concurrent responses could swap
 	if s.isUnbatched {
 		maxRequests = s.resources.Cores
 	}
+
 	// The second argument of min bounds the jobs that are leased and not yet reported: one for each core, one batch of
 	// prefetched jobs, and two batches of finished jobs whose reports are unsent. "ahead" is the size of a batch.
 	n := min(free+ahead-len(s.queue), s.resources.Cores+3*ahead-s.held) - s.requested
@@ -166,6 +168,7 @@ func (s *scheduler) nextRequest() request {
 	if n <= 0 || s.requests >= maxRequests || isJobBlocked || len(s.queue) > ahead/2 {
 		return request{}
 	}
+
 	share := (n-1)/(maxRequests-s.requests) + 1
 	return request{jobs: min(share, api.MaxBatchJobs), isPrefetch: ahead > 0, generation: s.generation}
 }
@@ -194,6 +197,7 @@ func (s *scheduler) beginRequest(ctx context.Context) (request, bool) {
 func (s *scheduler) endRequest(r request, leased []*client.Taken) []*reservation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.requests--
 	s.requested -= r.jobs
 	s.held += len(leased)
@@ -201,6 +205,7 @@ func (s *scheduler) endRequest(r request, leased []*client.Taken) []*reservation
 	if time.Since(s.lastFinish) > max(streakTimeout, s.prefetchTime) {
 		s.streak = 0
 	}
+
 	reservations := make([]*reservation, len(leased))
 	for i, job := range leased {
 		t := &reservation{cores: min(max(job.Needs.Cores, 1), s.resources.Cores), memory: job.Needs.Memory, isPrefetch: r.isPrefetch, wasLost: job.WasLost, decided: make(chan struct{})}
@@ -209,6 +214,7 @@ func (s *scheduler) endRequest(r request, leased []*client.Taken) []*reservation
 		}
 		reservations[i], s.jobCores, s.isUnbatched = t, t.cores, !job.IsBatched
 	}
+
 	s.queue = append(s.queue, reservations...)
 	if r.generation != s.generation {
 		s.evict(len(s.queue) - len(reservations))
@@ -238,22 +244,27 @@ func (s *scheduler) dispatch() {
 		if s.cores+t.cores > min(s.size, allowed) || lacksMemory {
 			break
 		}
+
 		s.cores += t.cores
 		s.memory += t.memory
 		s.queue = s.queue[1:]
+
 		if last := len(s.idle) - 1; last >= 0 {
 			t.slot, s.idle = s.idle[last], s.idle[:last]
 		} else {
 			t.slot = s.newSlot()
 		}
+
 		t.number = slices.Index(s.isBusy, false) + 1
 		if t.number == 0 {
 			s.isBusy = append(s.isBusy, false)
 			t.number = len(s.isBusy)
 		}
 		s.isBusy[t.number-1] = true
+
 		close(t.decided)
 	}
+
 	if s.nextRequest().jobs > 0 {
 		select {
 		case s.wake <- struct{}{}:
@@ -275,6 +286,7 @@ func (s *scheduler) acquire(ctx, leasing context.Context, t *reservation) (*slot
 		defer timer.Stop()
 		expired = timer.C
 	}
+
 	select {
 	case <-t.decided:
 	case <-expired:
@@ -282,6 +294,7 @@ func (s *scheduler) acquire(ctx, leasing context.Context, t *reservation) (*slot
 	case <-leasing.Done():
 	}
 	err := cmp.Or(context.Cause(ctx), context.Cause(leasing))
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -297,6 +310,7 @@ func (s *scheduler) acquire(ctx, leasing context.Context, t *reservation) (*slot
 	default:
 		return t.slot, nil
 	}
+
 	s.dispatch()
 	return nil, cmp.Or(err, errNoSlot)
 }

@@ -27,6 +27,7 @@ type Node struct {
 // settings that the test depends on. No loop runs. The caller must close the store.
 func Open(tb testing.TB, dir string, opt store.Options, cfg tasks.Config) *Node {
 	tb.Helper()
+
 	opt.Node, opt.DSN = "a", "&_pragma=synchronous(OFF)"
 	onStamp := opt.OnStamp
 	queueHooks, taskHooks := queue.InstallHooks(&opt), tasks.InstallHooks(&opt)
@@ -36,11 +37,13 @@ func Open(tb testing.TB, dir string, opt store.Options, cfg tasks.Config) *Node 
 			stamp(changed)
 		}
 	}
+
 	dbtest.Init(tb, dir)
 	s, err := store.Open(tb.Context(), dir, opt)
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	pair := peersync.New(peersync.Config{Node: opt.Node, Now: opt.Now, Dispatcher: taskHooks}, s.Replica, queueHooks)
 	committer := &commit.Committer{Store: s, Pair: pair, Now: opt.Now}
 	q, err := queue.New(queue.Config{
@@ -50,6 +53,7 @@ func Open(tb testing.TB, dir string, opt store.Options, cfg tasks.Config) *Node 
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	cfg.Store = s.Parts
 	cfg.Commit, cfg.Workers = q.Shared()
 	cfg.OnPause = q.FollowPauses

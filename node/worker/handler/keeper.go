@@ -47,6 +47,7 @@ func (p *Pool) runKeeper() {
 	timing := p.cfg.Timing
 	failures, isHealthy := 0, true
 	deadline := time.Now().Add(timing.StartLimit)
+
 	for !isClosed(p.retired) {
 		err := p.runProcess(deadline, func() {
 			if !isHealthy {
@@ -59,6 +60,7 @@ func (p *Pool) runKeeper() {
 			deadline = time.Now().Add(timing.StartLimit)
 			continue
 		}
+
 		failures++
 		pause := timing.Pause * time.Duration(min(1<<min(failures-1, maxFailures)-1, maxBackoffFactor))
 		next := time.Now().Add(pause)
@@ -70,6 +72,7 @@ func (p *Pool) runKeeper() {
 				p.recordHealth(err)
 			}
 		}
+
 		if !isClosed(p.retired) {
 			p.cfg.Log.Warn("a handler process has failed; starting another", "err", err, "output", CauseLine(err.Output), "pause", pause)
 		}
@@ -173,14 +176,17 @@ func (p *Pool) awaitHello(proc *process, deadline time.Time) (hello handlerwire.
 func (p *Pool) addMember(proc *process, hello handlerwire.Frame, generation int) (*member, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err := checkHello(hello, p.kinds); err != nil {
 		return nil, fmt.Errorf("invalid hello from the handler process: %w", err)
 	}
+
 	m := &member{process: proc, capacity: max(1, min(hello.Concurrency, p.cfg.PerProcess, p.cfg.Slots))}
 	p.members = append(p.members, m)
 	if generation != p.generation || isClosed(p.retired) {
 		m.drain()
 	}
+
 	if !isClosed(p.ready) {
 		if p.kinds == nil {
 			p.kinds = slices.Compact(slices.Sorted(slices.Values(hello.Kinds)))
@@ -191,6 +197,7 @@ func (p *Pool) addMember(proc *process, hello handlerwire.Frame, generation int)
 		p.addKeepers((p.cfg.Slots - 1) / m.capacity)
 		close(p.ready)
 	}
+
 	p.dispatch()
 	return m, nil
 }
@@ -202,11 +209,13 @@ func checkHello(hello handlerwire.Frame, required []string) error {
 	if len(hello.Kinds) == 0 {
 		return errors.New("it names no kinds")
 	}
+
 	for _, kind := range hello.Kinds {
 		if err := jobs.CheckKind("hello", kind); err != nil {
 			return err
 		}
 	}
+
 	for _, kind := range required {
 		if !slices.Contains(hello.Kinds, kind) {
 			return fmt.Errorf("it has no handler for the kind %s", kind)

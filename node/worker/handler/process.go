@@ -75,17 +75,20 @@ func startProcess(c command.Command, grace time.Duration, log *slog.Logger) (*pr
 	if err != nil {
 		return nil, err
 	}
+
 	socket, err := openSocket()
 	if err != nil {
 		out.close()
 		return nil, err
 	}
+
 	p := &process{
 		socket: socket, output: out, grace: grace, writer: handlerwire.NewWriter(socket),
 		hello: make(chan handlerwire.Frame, 1), ended: make(chan struct{}), calls: map[int64]*call{},
 	}
 	p.executor.Exclusive = true
 	p.executor.ExtraFiles = []*os.File{socket.peer}
+
 	ctx, kill := context.WithCancelCause(context.Background())
 	p.kill = kill
 	go p.supervise(ctx, c)
@@ -124,19 +127,23 @@ func (p *process) supervise(ctx context.Context, c command.Command) {
 // execute runs the process, and returns why it has ended.
 func (p *process) execute(ctx context.Context, c command.Command) error {
 	defer p.executor.Close()
+
 	stdin, err := os.Open(os.DevNull)
 	if err != nil {
 		return err
 	}
 	defer stdin.Close()
+
 	c.Stdin = stdin
 	c.CopyStdout, c.CopyStderr = p.output.write, p.output.write
 	c.IsStreamed = true
 	c.ExtraEnv = []string{socketVariable}
 	c.Grace = command.NoGrace // the process has already had its grace period, after a cancel frame or end of file
+
 	result, err := p.executor.Execute(ctx, exec.Spec{Command: c})
 	result.Close()
 	p.crash = exec.CrashOf(result, err)
+
 	if err == nil {
 		return errExited
 	}
@@ -179,8 +186,10 @@ func (p *process) readFrames() error {
 	if hello.Type != handlerwire.Hello {
 		return fmt.Errorf("%w: %s before hello", handlerwire.ErrMalformed, hello.Type)
 	}
+
 	p.reportsBegin = hello.ReportsBegin
 	p.hello <- hello
+
 	for {
 		f, err := in.Next()
 		if err == nil {
@@ -197,6 +206,7 @@ func (p *process) handleFrame(f handlerwire.Frame, body io.Reader) error {
 	c := p.calls[f.Seq]
 	wasSent := 1 <= f.Seq && f.Seq <= p.lastSeq
 	p.mu.Unlock()
+
 	isStatus := f.Type == handlerwire.Progress || f.Type == handlerwire.Begin || f.Type == handlerwire.Wait
 	switch {
 	case f.Type == handlerwire.Hello, f.Type == handlerwire.Job, f.Type == handlerwire.Cancel:
@@ -214,6 +224,7 @@ func (p *process) handleFrame(f handlerwire.Frame, body io.Reader) error {
 		}
 		return nil
 	}
+
 	o, err := readOutcome(f, body, c.job.TempDir)
 	if err == nil {
 		p.finishCall(c, o)
@@ -280,12 +291,14 @@ func (p *process) stopTimer(c *call) {
 func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	c := p.register(job, cancel)
 	if c == nil {
 		return outcome{err: errUnread}
 	}
 	p.restartTimer(c, p.reportsBegin)
 	defer p.stopTimer(c)
+
 	sent := make(chan struct{})
 	go func() { // blocks if the process does not read
 		defer close(sent)
@@ -294,6 +307,7 @@ func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
 	if await(ctx, sent) && await(ctx, c.done) {
 		return c.outcome
 	}
+
 	onCancel()
 	cause := context.Cause(ctx)
 	grace := p.grace
@@ -303,17 +317,21 @@ func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
 	killer := time.AfterFunc(grace, func() {
 		p.kill(fmt.Errorf("killed %s after %s job %s was cancelled: %w", grace, job.Kind, job.ID, cause))
 	})
+
 	<-sent
 	p.writeMu.Lock()
 	_ = p.writer.Write(handlerwire.Frame{Type: handlerwire.Cancel, Seq: c.seq, Reason: cause.Error()}, nil) // if this fails, the timer kills the process
 	p.writeMu.Unlock()
+
 	<-c.done
 	if !killer.Stop() { // the kill has begun, so the process must not get another job
 		<-p.ended
 	}
+
 	if c.output != nil {
 		_ = c.output.Close() // the output is discarded
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return outcome{err: cause, traceback: c.traceback, isUnstarted: c.isWaiting}
