@@ -72,12 +72,14 @@ func (p *Planner) findEarlierVersion(j *Job, r *journal.Record, f rules.Facts, v
 	differs := func(owner *journal.Record) bool {
 		return rules.ChangedInput(f, owner) != "" || rules.HasOtherContent(f, owner)
 	}
+
 	first := journal.Record{}
 	p.assignKey(j, &first, version)
 	if owner := p.findRecordWithKey(&first); owner != nil && !differs(owner) {
 		r.Generation = 0
 		p.assignKey(j, r, version)
 	}
+
 	isTaken := func(owner *journal.Record) bool {
 		if owner == nil || owner.State == journal.Purged {
 			return false
@@ -100,9 +102,11 @@ func (p *Planner) adopt(ctx context.Context, j *Job, f rules.Facts, r, owner *jo
 	if r.Input, err = p.Stamp(ctx, j, r.Input); err != nil {
 		return err
 	}
+
 	r.IsFile, r.Origin = j.Input.IsFile || r.Input.Exists(), journal.Adopted
 	copyResult(r, owner)
 	r.InputChange, r.Doubts = owner.InputChange, p.adoptDoubts(j, owner)
+
 	r.Files, r.HasFiles = slices.Clone(owner.Files), owner.HasFiles
 	for i, file := range r.Files {
 		switch {
@@ -112,12 +116,14 @@ func (p *Planner) adopt(ctx context.Context, j *Job, f rules.Facts, r, owner *jo
 			r.Files[i].Stamp = journal.Stamp{} // marks the file as missing or different here, for checkAdoptedResults
 		}
 	}
+
 	if j.Target != nil { // stamp any existing file, so that it is not taken for a user's edit of this result
 		r.Target = journal.Stat(j.Target.Name)
 	}
 	if p.cfg.Key == "" && r.Input.Ctime > owner.Time.UnixNano() {
 		r.Input = journal.Stamp{} // the input has changed since, in a way that the key does not show
 	}
+
 	r.WroteTarget = false // r may have it from a failed attempt here, which did not write the adopted result
 	if j.Target != nil && r.Output.Size == 0 {
 		// The job printed nothing, so the program may have written the target itself. But if this run has an earlier record
@@ -128,6 +134,7 @@ func (p *Planner) adopt(ctx context.Context, j *Job, f rules.Facts, r, owner *jo
 			r.WroteTarget = HasOwnTarget(j, cmp.Or(owner.Attempt.At, owner.Time))
 		}
 	}
+
 	j.Record = r
 	stored := *r
 	stored.Output, stored.Inline = journal.Blob{}, nil // the output is stored in the other run's segment
@@ -170,6 +177,7 @@ func (p *Planner) checkAdoptedResults(j *Job, r, owner *journal.Record) {
 			p.resultWarnings.warn(fmt.Sprintf("%s may be stale: %s", name, reason))
 		}
 	}
+
 	// isOwnersTarget reports whether a stamp may be that of the target that the owner's attempt wrote.
 	isOwnersTarget := func(s journal.Stamp) bool {
 		mayBeOwners := !owner.HasFiles || wasWrittenDuring(s, owner)
@@ -178,6 +186,7 @@ func (p *Planner) checkAdoptedResults(j *Job, r, owner *journal.Record) {
 	if r.WroteTarget && !isOwnersTarget(r.Target) {
 		check(j.Target.Name, isOwnersTarget)
 	}
+
 	for _, file := range r.Files {
 		if file.Role != journal.Returned || file.Stamp.Exists() {
 			continue
@@ -209,12 +218,14 @@ func (p *Planner) CheckAdoptedVersion(r *journal.Record) {
 	} else if r.Origin != journal.Adopted {
 		return
 	}
+
 	if source == nil || source.Invocation == nil {
 		return
 	}
 	if _, isChecked := p.checkedSources.LoadOrStore(source, true); isChecked {
 		return
 	}
+
 	changed := p.changes.withoutWritten(p.changes.changedFrom(source.Invocation.Programs), source.Invocation.Family)
 	if len(changed) > 0 {
 		p.resultWarnings.warn(p.cfg.describeOutdated(changed, rules.Reuse))

@@ -26,17 +26,20 @@ func (f *commandFrontend) checkCommand() {
 	if f.cfg.Hosts != nil {
 		f.checkComputedName()
 	}
+
 	if f.cfg.Memory > 0 && !f.cfg.Elsewhere && !f.cfg.Detach {
 		if text := memoryWarning(f.cfg.Jobs, f.cfg.Memory, exec.MachineMemory()); text != "" {
 			f.cfg.Observer.Notice(text)
 		}
 	}
+
 	if table, ok := f.cfg.Inputs.(*input.Table); ok {
 		table.Warn = f.resultWarnings.warn
 		if table.HeaderLine != "" {
 			f.cfg.Observer.Notice(fmt.Sprintf("skipping %s above the header %.200q", jobs.Plural(f.cfg.Columns.TitleLines, "line"), table.HeaderLine))
 		}
 	}
+
 	if text := f.cfg.Columns.Ambiguous(f.cfg.Templates()); text != "" {
 		f.cfg.Observer.Notice(fmt.Sprintf("warning: several columns are named %s, and the first is used; a number such as {2} selects another", text))
 	}
@@ -46,6 +49,7 @@ func (f *commandFrontend) checkCommand() {
 	if text := f.cfg.Columns.Repetition(f.cfg.Templates()); text != "" {
 		f.resultWarnings.warn(fmt.Sprintf("{%[1]s} is replaced by column %[1]s, but looks like a repetition; write {%[1]s,%[1]s} for the repetition, or use the column's name", strings.Trim(text, "{}")))
 	}
+
 	switch text := f.command.Parsed.Unsupported(); text {
 	case "":
 	case ":::", "::::":

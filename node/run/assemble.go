@@ -31,6 +31,7 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 	if count < cfg.Jobs && !cfg.Elsewhere && !s.policy.FitsJobs {
 		cfg.Observer.Notice(fmt.Sprintf("the limit on open files (ulimit -n) is %d, so --jobs is lowered from %d to %d", limit, cfg.Jobs, count))
 	}
+
 	stamper := &stamper{dir: s.dir, front: s.front, stateDir: cfg.State, hasKey: cfg.Key != "", tracksFiles: s.policy.TracksFiles}
 	changes := &changeFinder{version: s.version, ledger: ledger, family: inv.runID("", 0)}
 	e := &engine{
@@ -45,12 +46,14 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 	if e.targets != nil && runtime.GOOS == "darwin" {
 		e.targets.WarnOfCase = s.resultWarnings.warn
 	}
+
 	changes.baseline = e.tracker.baseline
 	e.doubts = newDoubtCounter(e.tracker)
 	e.inputScanner = &inputScanner{
 		cfg: cfg, announcesResume: s.policy.AnnouncesResume, command: s.command, source: s.source,
 		stamper: stamper, changes: changes, ledger: ledger, resultWarnings: s.resultWarnings,
 	}
+
 	e.tally = &Tally{
 		observer: cfg.Observer, resultWarnings: s.resultWarnings, changes: changes,
 		outdated: map[string]bool{}, summary: Summary{Run: inv.tag, Worker: cfg.Worker},
@@ -59,11 +62,13 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 		cfg: cfg, policy: s.policy, command: s.command, sink: s.sink, resultWarnings: s.resultWarnings, abort: s.abort,
 		tally: e.tally, gate: e.gate, backlog: Backlog{maxFiles: min(maxHeldFiles, lookahead)},
 	}
+
 	e.recorder = &Recorder{
 		cfg: cfg, policy: s.policy, dir: s.dir, command: s.command, stamper: stamper, ledger: ledger, tracker: e.tracker, resultWarnings: s.resultWarnings,
 		doubts: e.doubts, maxCopy: cfg.maxCopy(), digester: newDigester(e.window.SlotsHaveWork),
 		returned: fileglob.Finder{IsCached: true}, receipts: Receipts{ledger: ledger},
 	}
+
 	e.slots = s.newSlots(e, count)
 	e.planner = &Planner{
 		cfg: cfg, policy: s.policy, runName: inv.name, command: s.command, front: s.front, source: s.source,
@@ -71,6 +76,7 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 		update:     updateChecker{tracker: e.tracker, finder: changes, owners: newOwnerFinder(ctx, s.source, s.resultWarnings)},
 		startOrder: &e.slots.startOrder, window: e.window, gate: e.gate, hashers: make(chan struct{}, maxHashers),
 	}
+
 	if inv.node != nil {
 		e.backend = inv.node.NewBackend(ctx, NodeRun{
 			Config: cfg, Tag: inv.tag, Dir: s.dir, Command: s.command, Past: ledger.past,
@@ -81,6 +87,7 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 	} else {
 		e.backend = s.newLocalBackend(e)
 	}
+
 	e.gate.controller, e.logs.controller = e.backend, e.backend
 	return e
 }
@@ -110,9 +117,11 @@ func (s *setup) newSlots(e *engine, count int) *slots {
 	if s.cfg.Jobs > 0 {
 		all.fence.executor = s.cfg.Executor
 	}
+
 	if count > 0 && !s.cfg.Elsewhere {
 		all.pool.Add(&pool.Machine{Name: pool.LocalName}, count)
 	}
+
 	if s.cfg.Hosts != nil {
 		e.hostRun = HostRun{
 			Config: s.cfg, Policy: s.policy, Dir: s.dir, Command: s.command,

@@ -75,6 +75,7 @@ func (f *commandFrontend) findProgram() error {
 		}
 		return errors.New("no command given")
 	}
+
 	name := f.cfg.Command[0]
 	path, err := exec.LookPath(name)
 	if errors.Is(err, exec.ErrDot) {
@@ -86,11 +87,13 @@ func (f *commandFrontend) findProgram() error {
 	case f.command.Parsed.HasPlaceholder(0):
 		return fmt.Errorf("the program %q has a placeholder; it must be the same for every input", name)
 	}
+
 	f.cfg.Kind = cmp.Or(f.cfg.Kind, kindOf(name))
 	usesOnlyHosts := f.cfg.Hosts != nil && f.cfg.Jobs == 0
 	if f.cfg.Elsewhere || usesOnlyHosts {
 		return nil
 	}
+
 	if _, isFunction := os.LookupEnv("BASH_FUNC_" + name + "%%"); err != nil && isFunction {
 		return fmt.Errorf(`%s is an exported shell function, not a program; call it through bash: -- bash -c '%s "$1"' bash {}`, name, name)
 	}
@@ -100,6 +103,7 @@ func (f *commandFrontend) findProgram() error {
 	if err != nil {
 		return fmt.Errorf("cannot run the program %q: %w", name, errors.Unwrap(err))
 	}
+
 	if f.path, err = filepath.Abs(path); err != nil {
 		return fmt.Errorf("find the program: %w", err)
 	}
@@ -125,6 +129,7 @@ func (f *commandFrontend) expand(j *JobSpec, targets *output.Targets) (err error
 	if err := f.command.Parsed.Check(j.Input); err != nil {
 		return err
 	}
+
 	j.Words = f.command.Parsed.Words(j.Input)
 	j.Args = j.Words
 	if targets != nil {
@@ -132,12 +137,14 @@ func (f *commandFrontend) expand(j *JobSpec, targets *output.Targets) (err error
 			return err
 		}
 	}
+
 	if j.Returns, err = f.returnPatterns(j.Input); err != nil {
 		return err
 	}
 	if err := f.checkNeeds(j); err != nil {
 		return err
 	}
+
 	if !f.quotesInput {
 		return nil
 	}
@@ -186,6 +193,7 @@ func DryRun(ctx context.Context, cfg Config, w io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	s.front.checkCommand()
 	for j, err := range s.source.jobs(ctx, s.source.newTargets()) {
 		if err == nil {
@@ -197,6 +205,7 @@ func DryRun(ctx context.Context, cfg Config, w io.Writer) error {
 		if err != nil {
 			return err
 		}
+
 		s.front.checkJob(j)
 		if _, err := fmt.Fprintln(w, s.command.shellLine(j)); err != nil {
 			return fmt.Errorf("print the commands: %w", err)

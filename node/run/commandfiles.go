@@ -67,12 +67,14 @@ func findCommandFiles(c *template.Command) (files []commandFile, redirected []st
 			dirs = append(dirs, expandWord(command[1].Text))
 		}
 	}
+
 	isSeen := map[string]bool{}
 	for _, w := range words {
 		if w.IsRedirection {
 			redirected = append(redirected, expandWord(w.Text))
 			continue
 		}
+
 		for _, part := range possibleNames(w.Text) {
 			path := part
 			if w.IsInScript {
@@ -82,6 +84,7 @@ func findCommandFiles(c *template.Command) (files []commandFile, redirected []st
 				continue
 			}
 			isSeen[part] = true
+
 			isOperator := part == "*" || strings.Contains(script, "case ") // * in arithmetic, or a pattern in a case statement
 			if !w.IsGlob || isOperator {
 				path = fileglob.Escape(path)
@@ -122,6 +125,7 @@ func expandWord(word string) string {
 			word = "./" + rest
 		}
 	}
+
 	isKnown := true
 	word = os.Expand(word, func(name string) string {
 		value, ok := os.LookupEnv(name)
@@ -164,6 +168,7 @@ func (v *commandVersion) addFiles(cfg *Config, dir Dir, c *template.Command) {
 	if nestedSyntax.MatchString(c.Script()) {
 		v.fingerprints[lexerEntry] = exempt
 	}
+
 	// Changes to the files of --with and --needs already rerun the jobs, so those files are exempt from the version check.
 	others := slices.Concat(redirected, cfg.With)
 	for _, glob := range cfg.Needs {
@@ -176,6 +181,7 @@ func (v *commandVersion) addFiles(cfg *Config, dir Dir, c *template.Command) {
 			v.fingerprints[name] = exempt
 		}
 	}
+
 	presumedScript := findPresumedScript(cfg.Command, c)
 	for _, f := range files {
 		f.isPresumedScript = f.name == presumedScript
@@ -185,6 +191,7 @@ func (v *commandVersion) addFiles(cfg *Config, dir Dir, c *template.Command) {
 		if f.isPresumedScript {
 			f.globs = []string{fileglob.Escape(f.name)}
 		}
+
 		f.found = f.stat()
 		counts := func(file journal.File) bool { return !isExempt(file.Name) }
 		if slices.ContainsFunc(f.found, counts) {
@@ -222,6 +229,7 @@ func (b *resultTracker) recordChangedFiles() {
 	b.version.watched.mu.Lock()
 	files := b.version.watched.files
 	b.version.watched.mu.Unlock()
+
 	var names []string
 	for _, f := range files {
 		if !slices.Equal(f.stat(), f.found) {
@@ -231,9 +239,11 @@ func (b *resultTracker) recordChangedFiles() {
 	if len(names) == 0 {
 		return
 	}
+
 	_ = b.ledger.appendEvent(journal.Event{Type: journal.EventFilesChanged, Files: names}) // an error stops the run
 	b.noteChangedFiles(names)
 	b.baseline.noteChangedCommand()
+
 	b.version.watched.mu.Lock()
 	defer b.version.watched.mu.Unlock()
 	isChanged := func(f commandFile) bool { return slices.Contains(names, f.name) }

@@ -55,6 +55,7 @@ func findMissingRemotely(cfg *Config, d *resultWarnings, dir Dir, c *template.Co
 // findUnsent returns, for each word of the command's script, the first file it names that is not sent to other machines.
 func (m missingRemotely) findUnsent(c *template.Command, scripts []string) (names []string) {
 	files, redirected := findCommandFiles(c)
+
 	isDir := func(word string) bool { return journal.Stat(word).IsDir }
 	wholeWords := slices.DeleteFunc(slices.Clone(m.cfg.Command), isDir)
 	ignored := slices.Concat(redirected, m.cfg.With, wholeWords, []string{m.cfg.Out})
@@ -70,6 +71,7 @@ func (m missingRemotely) findUnsent(c *template.Command, scripts []string) (name
 			files = slices.DeleteFunc(files, func(f commandFile) bool { return f.name == words[0].Text })
 		}
 	}
+
 	isUnsent := func(file journal.File) bool {
 		return !filepath.IsAbs(file.Name) && !isInsideAny(m.dir, ignored, file.Name)
 	}
@@ -94,6 +96,7 @@ func (m missingRemotely) findUnpassed(c *template.Command, scripts []string) (na
 		isLocale := name == "LANG" || name == "LANGUAGE" || strings.HasPrefix(name, "LC_")
 		return os.Getenv(name) != "" && !isSessionVariable(name) && !isLocale && !m.isPassedOn(name)
 	}
+
 	var assigned, arguments []string
 	scan := func(text string, language template.Language) (assignedByScript []string) {
 		isInherited := func(name string) bool { return isUnpassed(name) && !slices.Contains(assigned, name) }
@@ -101,6 +104,7 @@ func (m missingRemotely) findUnpassed(c *template.Command, scripts []string) (na
 		names = rules.MergeNames(names, read)
 		return assignedByScript
 	}
+
 	isEnv := false // the command env has been seen, so that NAME=VALUE is an assignment
 	for _, w := range c.Arguments() {
 		if name, _, ok := strings.Cut(w.Text, "="); ok && isEnv {
@@ -109,6 +113,7 @@ func (m missingRemotely) findUnpassed(c *template.Command, scripts []string) (na
 		isEnv = isEnv || filepath.Base(w.Text) == "env"
 		arguments = append(arguments, w.Text)
 	}
+
 	scan(strings.Join(arguments, " "), template.Other)
 	assignedByScript := scan(c.Script(), template.Shell)
 	assigned = append(assigned, assignedByScript...)
@@ -145,6 +150,7 @@ func findVenvs(c *template.Command, scripts []string) (venvs []venv) {
 			commands = append(commands, template.SimpleCommands(readScript(path))...)
 		}
 	}
+
 	setsPath := false // an earlier word has set PATH or activated an environment, so this process's PATH no longer applies
 	for _, words := range commands {
 		isWrapped := false // a wrapper or "export" has been seen, so that any later word may be a program
@@ -155,6 +161,7 @@ func findVenvs(c *template.Command, scripts []string) (venvs []venv) {
 			if v.dir != "" && !isOverridden && !isListed {
 				venvs = append(venvs, v)
 			}
+
 			setsPath = setsPath || strings.HasPrefix(w.Text, "PATH=") || filepath.Base(w.Text) == "activate"
 			isWrapped = isWrapped || slices.Contains(wrappers, filepath.Base(w.Text)) || w.Text == "export"
 			if !isWrapped && !strings.Contains(w.Text, "=") {
@@ -205,10 +212,12 @@ func (m missingRemotely) warn(sharing pool.Sharing) {
 			m.resultWarnings.warn(fmt.Sprintf("%s is not sent to %s, although the script names it; add --with %s", name, m.machines, template.Quote(name)))
 		}
 	}
+
 	for _, v := range m.venvs {
 		if !m.isUnusedRemotely(v, sharing) {
 			continue
 		}
+
 		var remedy string
 		path := m.dir.Relative(filepath.Join(v.dir, "bin", filepath.Base(v.program)))
 		switch {

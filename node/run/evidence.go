@@ -52,6 +52,7 @@ func findGrown(e *rules.Evidence, inodes map[string]uint64) (names []string) {
 func (r *Recorder) gatherEvidence(j *Job, x *execution) rules.Evidence {
 	record := j.Record
 	e := rules.Evidence{Name: j.Name, Result: x.Result, Err: x.Err, MaxOutput: r.cfg.MaxOutput, InputBefore: record.Input, InputAfter: record.Input}
+
 	// The slot has checked a stdin. One that grew keeps its old stamp, so that the job runs again.
 	isStdin := j.Input.IsFile && !r.command.IsInputInArgs
 	e.HasStdinGrown = x.hasStdinGrown
@@ -61,6 +62,7 @@ func (r *Recorder) gatherEvidence(j *Job, x *execution) rules.Evidence {
 	if e.Err != nil {
 		return e
 	}
+
 	e.HadGrown, e.HasOtherResult = record.HasGrown, r.dir.hasOtherResult(j.JobSpec)
 	e.FilesBefore, e.FilesAfter = record.Files, r.stamper.statFiles(j.JobSpec, e.InputAfter)
 	e.Grown = findGrown(&e, j.attempts.inodes)
@@ -68,6 +70,7 @@ func (r *Recorder) gatherEvidence(j *Job, x *execution) rules.Evidence {
 	if j.Target != nil {
 		r.gatherTarget(j, &e)
 	}
+
 	e.Outdated = r.tracker.findOutdated(j)
 	e.LeftByFailure = r.tracker.findLeftByFailure(j)
 	e.Watched = r.listWatchedInputs(j, &e)
@@ -81,9 +84,11 @@ func (r *Recorder) listWatchedInputs(j *Job, e *rules.Evidence) (inputs []rules.
 	if !holdsResults {
 		inputs = append(inputs, rules.WatchedInput{Name: j.Name, Before: e.InputBefore, After: e.InputAfter})
 	}
+
 	if slices.Equal(e.FilesBefore, e.FilesAfter) {
 		return inputs
 	}
+
 	before, after := stampsByName(e.FilesBefore), stampsByName(e.FilesAfter)
 	for _, f := range r.stamper.front.namedFiles(j.JobSpec) {
 		isInputCell := slices.Contains(j.Input.Fields, f.Name) && !j.attempts.isOutputCell[f.Name]
@@ -110,6 +115,7 @@ func (b *resultTracker) findOutputCells(j *Job) map[string]bool {
 		}
 		return last.Inputs
 	})
+
 	isWritten := func(f *journal.File) bool { return f != nil && f.Role == journal.Written }
 	cells := map[string]bool{}
 	for _, cell := range j.Input.Fields {
@@ -133,10 +139,12 @@ func (b *resultTracker) findLeftByFailure(j *Job) map[string]bool {
 	if b.results == nil {
 		return nil
 	}
+
 	names := map[string]bool{}
 	for _, f := range j.attempts.leftByFailure {
 		names[f.Name] = journal.Stat(f.Name) == f.Stamp
 	}
+
 	for _, f := range listUntouchedResults(j) {
 		name := b.dir.resultName(f.Name)
 		a := b.findWriter(name, f.Stamp)
@@ -155,11 +163,13 @@ func (b *resultTracker) findOutdated(j *Job) map[string]bool {
 	if b.results == nil {
 		return nil
 	}
+
 	job := sync.OnceValue(func() *journal.Attempt {
 		a := b.describeJob(j.JobSpec)
 		a.Inputs = b.listInputs(j.JobSpec, j.Record.Input, j.Record.Files)
 		return a
 	})
+
 	outdated := map[string]bool{}
 	for _, f := range listUntouchedResults(j) {
 		r := rules.ResultFacts{File: journal.File{Name: b.dir.resultName(f.Name), Stamp: f.Stamp}}
@@ -235,9 +245,11 @@ func (r *Recorder) findAuthor(j *Job) rules.Author {
 		writer := r.tracker.findWriter(r.dir.resultName(j.Target.Name), j.Record.Target)
 		return writer != nil && writer.State == journal.Done && writer.Job == j.Hash
 	}
+
 	if r.cfg.Update && isRecordedStdout() {
 		return rules.ByStdout
 	}
+
 	trace := r.ledger.traces()[j.Hash]
 	switch {
 	case trace.WroteTarget:
@@ -261,6 +273,7 @@ func (r *Recorder) CheckFiles(j *Job) (isComplete bool, _ error) {
 	record := j.Record
 	j.Bytes = record.Output.Size
 	doubtHistory{r.tracker}.dropAcceptedDoubts(record)
+
 	if loss := r.findRejectedResult(j); loss != nil {
 		return false, loss
 	}
@@ -270,9 +283,11 @@ func (r *Recorder) CheckFiles(j *Job) (isComplete bool, _ error) {
 	if loss := r.findReplacedResult(j); loss != nil {
 		return false, loss
 	}
+
 	if j.Target == nil {
 		return false, nil
 	}
+
 	r.ledger.removeLeftovers(j, record.Key)
 	now := journal.Stat(j.Target.Name)
 	switch {
@@ -287,6 +302,7 @@ func (r *Recorder) CheckFiles(j *Job) (isComplete bool, _ error) {
 	default:
 		r.resultWarnings.warn(fmt.Sprintf("%s has changed since its job wrote it, and is kept; remove it to get the job's output", j.Target.Name))
 	}
+
 	j.Bytes = now.Size
 	return true, nil
 }
@@ -311,6 +327,7 @@ func (r *Recorder) findReplacedResult(j *Job) *rules.LostResult {
 	if j.Target != nil && j.Record.WroteTarget {
 		files = append(slices.Clip(files), journal.File{Name: j.Target.Name, Role: journal.Returned})
 	}
+
 	for _, f := range files {
 		if f.Role != journal.Returned || r.tracker.results == nil {
 			continue

@@ -19,9 +19,11 @@ func Explain(ctx context.Context, cfg Config, w io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	s.abort = abortFunc(abort)
+
 	inv := s.newInvocation()
 	if err := inv.read(inv.runID("", 0)); err != nil {
 		return err
@@ -30,10 +32,12 @@ func Explain(ctx context.Context, cfg Config, w io.Writer) error {
 	if s.cfg.Fresh {
 		inv.ledger.journal = nil
 	}
+
 	e := s.newEngine(ctx, inv)
 	if err := e.attach(ctx); err != nil {
 		return err
 	}
+
 	out := bufio.NewWriter(w)
 	for spec, err := range s.source.jobs(ctx, e.targets) {
 		if err != nil {
@@ -42,6 +46,7 @@ func Explain(ctx context.Context, cfg Config, w io.Writer) error {
 		action, why := e.explainJob(ctx, newJob(spec))
 		fmt.Fprintf(out, "%s\t%s\t%s\n", action, display.Printable(spec.Name), display.Printable(why))
 	}
+
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("print the reasons: %w", err)
 	}
@@ -53,6 +58,7 @@ func (e *engine) explainJob(ctx context.Context, j *Job) (action, why string) {
 	if runJournal := e.ledger.journal; runJournal != nil && runJournal.IsHeld(j.Hash, jobs.ID{}) {
 		return "skip", "another process has it"
 	}
+
 	err := j.invalid
 	var loss *rules.LostResult
 	for err == nil {
@@ -64,6 +70,7 @@ func (e *engine) explainJob(ctx context.Context, j *Job) (action, why string) {
 			break
 		}
 	}
+
 	switch {
 	case err != nil:
 		return "fail", err.Error()
@@ -72,6 +79,7 @@ func (e *engine) explainJob(ctx context.Context, j *Job) (action, why string) {
 	case j.Reason != rules.Reuse:
 		return "run", j.explanation
 	}
+
 	if changed := e.changes.changedSince(j.contribution().version); len(changed) > 0 && j.Record.Origin == journal.Own {
 		return "skip", "done, but " + display.List(changed) + " changed since"
 	}

@@ -41,6 +41,7 @@ func (f *fence) enter(ctx context.Context, m *pool.Machine) error {
 	if f.ledger.isOff.Load() || !f.isOn {
 		return nil
 	}
+
 	err := f.await(ctx, func() string {
 		if dead := f.ledger.journal.FencedBy(journal.HeartbeatInterval + pool.StopDelay); dead != nil {
 			return "the programs of " + dead.Process()
@@ -50,6 +51,7 @@ func (f *fence) enter(ctx context.Context, m *pool.Machine) error {
 	if err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.file == nil {
@@ -60,6 +62,7 @@ func (f *fence) enter(ctx context.Context, m *pool.Machine) error {
 			f.executor.Hold(f.file.File)
 		}
 	}
+
 	if !f.appliesTo(m) {
 		return nil
 	}

@@ -50,12 +50,14 @@ func (f *commandFrontend) namedFiles(j *JobSpec) (files []NamedFile) {
 		file.TouchesResult = f.dir.TouchesResult(j, file.Name)
 		files = append(files, file)
 	}
+
 	for _, cell := range j.Input.Fields {
 		add(NamedFile{Name: cell, MayBeDir: true})
 	}
 	for _, p := range f.paths {
 		add(NamedFile{Name: p.Expand(j.Input), IsRedirection: p.IsRedirection, Pattern: p.Pattern})
 	}
+
 	for i, p := range f.needs {
 		if f.isInputItself(f.cfg.Needs[i]) {
 			continue
@@ -68,6 +70,7 @@ func (f *commandFrontend) namedFiles(j *JobSpec) (files []NamedFile) {
 			add(NamedFile{Name: name, MayBeDir: true, IsNeeded: true, Pattern: p})
 		}
 	}
+
 	addGroup := func(separator string, paths []template.Path) {
 		if len(paths) > 0 {
 			files = append(files, NamedFile{Name: separator, IsSeparator: true})

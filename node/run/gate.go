@@ -74,8 +74,10 @@ func (g *Gate) start(ctx context.Context, id jobs.ID, s *pool.Slot) (_ context.C
 		defer func() { <-g.conditionsSem }()
 		g.awaitConditions(ctx, id)
 	}
+
 	g.awaitDelay(ctx)
 	g.controller.BeforeStart(ctx)
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for g.paused && !g.cancelled[id] && ctx.Err() == nil {
@@ -83,6 +85,7 @@ func (g *Gate) start(ctx context.Context, id jobs.ID, s *pool.Slot) (_ context.C
 		_ = ctxtime.Sleep(ctx, controlInterval) // the loop checks ctx
 		g.mu.Lock()
 	}
+
 	switch {
 	case ctx.Err() != nil:
 		return ctx, nil, context.Cause(ctx)
@@ -91,6 +94,7 @@ func (g *Gate) start(ctx context.Context, id jobs.ID, s *pool.Slot) (_ context.C
 	case g.isHalted():
 		return ctx, nil, errHalted
 	}
+
 	ctx, stop := context.WithCancelCause(ctx)
 	g.running[id] = RunningJob{time.Now(), s, stop}
 	g.version++
@@ -111,12 +115,14 @@ func (g *Gate) awaitConditions(ctx context.Context, id jobs.ID) {
 		if err != nil { // the error is transient, since the same measurement succeeded in newSetup
 			continue
 		}
+
 		var ages []time.Duration
 		g.EachRunning(func(_ jobs.ID, r RunningJob) { ages = append(ages, time.Since(r.Start)) })
 		text := g.conditions.blockReason(u, ages)
 		if text == "" {
 			return
 		}
+
 		if time.Since(began) >= waitNoticeDelay {
 			g.blockReason.Store(&text)
 		}

@@ -91,6 +91,7 @@ func (inv *invocation) read(run string) (err error) {
 			return err
 		}
 	}
+
 	inv.ledger.scope = run
 	if inv.cfg.Key != "" && inv.node == nil {
 		inv.ledger.scope = journal.KeyScope(tagHash(inv.runName("")))
@@ -98,6 +99,7 @@ func (inv *invocation) read(run string) (err error) {
 	if size := journal.Size(inv.cfg.State, inv.ledger.scope); size > largeJournalBytes && inv.policy.AnnouncesResume {
 		inv.cfg.Observer.Notice(fmt.Sprintf("reading the saved progress of the run (%s)", humanize.IBytes(uint64(size))))
 	}
+
 	inv.ledger.journal, err = journal.Open(inv.cfg.State, inv.ledger.scope, run)
 	inv.ledger.traces = sync.OnceValue(func() map[journal.Hash]journal.Trace { return journal.Earlier(inv.cfg.State, inv.ledger.scope, run) })
 	inv.ledger.siblings = sync.OnceValue(func() map[string]*journal.Record {
@@ -106,6 +108,7 @@ func (inv *invocation) read(run string) (err error) {
 	if inv.policy.UsesHistory && err == nil {
 		inv.ledger.history = journal.OpenHistory(inv.cfg.State, inv.ledger.scope, inv.runID("", 0))
 	}
+
 	inv.loadPast()
 	return inv.ledger.check(err)
 }
@@ -128,22 +131,26 @@ func (inv *invocation) findRun(ctx context.Context) string {
 	if inv.node == nil {
 		return id
 	}
+
 	scopes, _ := journal.Scopes(inv.cfg.State) // Open reports an unreadable state directory
 	if slices.Contains(scopes, id) {
 		return id
 	}
+
 	family := inv.runID("", 0) // the identity of the run without its node
 	for _, scope := range scopes {
 		segments, _ := journal.ScopeSegments(inv.cfg.State, scope) // the run may have finished meanwhile
 		if len(segments) == 0 || segments[0].ReadInvocation() != nil || segments[0].Invocation == nil {
 			continue
 		}
+
 		first := segments[0].Invocation
 		isSameCommand := first.Node != "" && first.Family == family
 		isAlias := slices.ContainsFunc(inv.cfg.NodeAliases, func(node string) bool { return scope == inv.runID(node, 0) })
 		if !isSameCommand && !isAlias {
 			continue
 		}
+
 		if inv.node.HasRun(ctx, inv.runTag(inv.runName(first.Name))) {
 			return scope
 		}
@@ -180,6 +187,7 @@ func (inv *invocation) listJobsAtNode(ctx context.Context) error {
 		if v.Task == nil {
 			return
 		}
+
 		name := v.Task.Name
 		occurrences[name]++
 		r := journal.Record{Job: jobHash(name, occurrences[name]), State: journal.Queued, Origin: journal.Imported, Revision: 1, Name: name, IsFile: Exists(name)}
@@ -191,6 +199,7 @@ func (inv *invocation) listJobsAtNode(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list the jobs of the unfinished run: %w", err)
 	}
+
 	if err := inv.begin(); err != nil {
 		return err
 	}
@@ -219,6 +228,7 @@ func (inv *invocation) startOver(ctx context.Context) error {
 			}
 		}
 	}
+
 	if !isPart {
 		isDiscarded, err := runJournal.Discard(max(inv.disposal(), journal.KeepRecords))
 		switch {
@@ -234,9 +244,11 @@ func (inv *invocation) startOver(ctx context.Context) error {
 			return errors.New("cannot start over while the same command is running in another process; wait for it, or use another --label")
 		}
 	}
+
 	if err := inv.begin(); err != nil {
 		return err
 	}
+
 	var set inputSet
 	for job := range own {
 		set.add(job)

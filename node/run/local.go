@@ -38,6 +38,7 @@ func (b *localBackend) Prepare(_ context.Context, with []string, _ map[string]st
 
 func (b *localBackend) Execute(ctx context.Context, j *Job) error {
 	defer b.slots.release(j)
+
 	result, err := b.slots.attempt(ctx, j, b.retry)
 	for isRetried(ctx, err) {
 		b.slots.awaitRetry(ctx, j, err)
@@ -47,6 +48,7 @@ func (b *localBackend) Execute(ctx context.Context, j *Job) error {
 		return err
 	}
 	defer result.Close()
+
 	b.poll()
 	switch {
 	case b.gate.isCancelled(j.ID):
@@ -56,6 +58,7 @@ func (b *localBackend) Execute(ctx context.Context, j *Job) error {
 	case j.Target != nil:
 		return b.ledger.sync() // once the target's name is printed, the user assumes that the result is durable
 	}
+
 	b.backlog.Take(j, result)
 	return nil
 }
@@ -67,6 +70,7 @@ func (b *localBackend) Restore(_ context.Context, j *Job) error {
 	if isComplete, err := b.recorder.CheckFiles(j); isComplete || err != nil {
 		return err
 	}
+
 	small, large, err := b.readStored(j)
 	if err != nil {
 		return err
@@ -76,12 +80,14 @@ func (b *localBackend) Restore(_ context.Context, j *Job) error {
 		defer large.Close()
 		stored = large
 	}
+
 	if j.Target == nil {
 		if small != nil {
 			b.backlog.Hold(j, small)
 		}
 		return nil
 	}
+
 	err = j.Target.Fill(func(w io.Writer) error {
 		_, err := io.Copy(w, stored)
 		return err
@@ -92,6 +98,7 @@ func (b *localBackend) Restore(_ context.Context, j *Job) error {
 	if err != nil {
 		return err
 	}
+
 	return b.recorder.NoteDelivered(j)
 }
 
@@ -113,6 +120,7 @@ func (b *localBackend) readStored(j *Job) (small *command.Output, large io.ReadC
 	if out := InlineOutput(r); out != nil {
 		return out, nil, nil
 	}
+
 	switch r.Output.Location {
 	case journal.InOutputs:
 		var data []byte
@@ -127,6 +135,7 @@ func (b *localBackend) readStored(j *Job) (small *command.Output, large io.ReadC
 	default:
 		return nil, nil, &rules.LostResult{Cause: rules.Removed, Text: "its output file is gone or has changed"}
 	}
+
 	const text = "the stored output has expired or is damaged"
 	switch {
 	case errors.Is(err, journal.ErrDeleted):

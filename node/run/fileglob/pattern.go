@@ -110,6 +110,7 @@ func (f *Finder) FindWithDirs(dir string, p Pattern) (files, emptyDirs []string)
 	if path.IsAbs(p.Glob) {
 		dir, matches = "", []string{"/"}
 	}
+
 	for glob := range strings.SplitSeq(p.Glob, "/") {
 		prefix, isComplete := LiteralPrefix(glob)
 		var next []string
@@ -127,12 +128,14 @@ func (f *Finder) FindWithDirs(dir string, p Pattern) (files, emptyDirs []string)
 		}
 		matches = next
 	}
+
 	_, isLiteral := LiteralPrefix(p.Glob)
 	for _, match := range matches {
 		root := filepath.Join(dir, match)
 		if isLiteral && p.FollowsLinks {
 			root = followLink(root)
 		}
+
 		_ = filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error { // a missing file is no match
 			switch {
 			case err != nil:
@@ -142,6 +145,7 @@ func (f *Finder) FindWithDirs(dir string, p Pattern) (files, emptyDirs []string)
 			case IsTemporary(d.Name()), !d.IsDir() && !d.Type().IsRegular():
 				return nil
 			}
+
 			name = match + name[len(root):]
 			if last := len(emptyDirs) - 1; last >= 0 && emptyDirs[last] == filepath.Dir(name) {
 				emptyDirs = emptyDirs[:last]

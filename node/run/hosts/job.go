@@ -41,12 +41,14 @@ func (j *job) Begin() {
 func (j *job) End(ctx context.Context, x *run.Execution, elapsed time.Duration) error {
 	hasPassedProbation := j.probation != nil && !j.probation.Stop()
 	j.probation, j.launch = nil, Launch{}
+
 	h, g := j.group, j.Slot
 	if x.Err == nil {
 		h.Pool.Observe(g, g.RunTime(x.Duration), elapsed-x.Duration, !h.Config.ControlsStarts())
 		h.countSuccess(j, g.Name, time.Now().Add(-elapsed))
 		return nil
 	}
+
 	lost, isLost := errors.AsType[*link.LostError](x.Err)
 	switch {
 	case ctx.Err() != nil || errors.Is(x.Err, context.Canceled):
@@ -60,6 +62,7 @@ func (j *job) End(ctx context.Context, x *run.Execution, elapsed time.Duration) 
 			return err
 		}
 	}
+
 	j.moves++
 	if j.moves > maxMoves {
 		return joberr.Final(fmt.Errorf("no host ran the job in %d attempts; the last was %s: %w", maxMoves, g.Name, x.Err))
@@ -87,6 +90,7 @@ func (j *job) Execute(ctx context.Context, a run.Attempt) (*exec.Result, error) 
 	req.KeepChildren = h.Policy.KeepsChildren
 	req.KeepFailedOutput = h.Policy.PrintsFailedOutput
 	req.Grace = h.Policy.Grace
+
 	switch {
 	case a.StdinBlock != nil:
 		req.Stdin = func(w io.Writer) error {
@@ -103,6 +107,7 @@ func (j *job) Execute(ctx context.Context, a run.Attempt) (*exec.Result, error) 
 			return err
 		}
 	}
+
 	r := &receiver{
 		cfg: h.Config, tracksFiles: h.Policy.TracksFiles, dir: h.Dir, warn: h.Warn, transfers: h.transfers,
 		launch: &j.launch, target: a.Target, isSaved: map[string]bool{},
@@ -112,6 +117,7 @@ func (j *job) Execute(ctx context.Context, a run.Attempt) (*exec.Result, error) 
 		r.stage.Owner = j.Arrivals.Owner
 	}
 	req.Receiver = r
+
 	result, err := executeWatchingStdin(ctx, host, req, a)
 	if finishErr := r.finish(result, err); finishErr != err {
 		result.Close()
@@ -125,15 +131,18 @@ func executeWatchingStdin(ctx context.Context, host *link.Host, req link.Request
 	if info, err := os.Stat(a.StdinFile); err != nil || !info.Mode().IsRegular() { // a pipe must be opened only once
 		return host.Execute(ctx, req)
 	}
+
 	stdin, err := os.Open(a.StdinFile)
 	if err != nil {
 		return nil, fmt.Errorf("read the input: %w", err)
 	}
 	defer stdin.Close()
+
 	checkStdin, err := a.WatchStdin(stdin)
 	if err != nil {
 		return nil, err
 	}
+
 	result, err := host.Execute(ctx, req)
 	if err == nil {
 		if err = checkStdin(); err != nil {

@@ -69,27 +69,32 @@ func (r *receiver) Save(f link.Returned, content io.Reader) error {
 		r.emptyDirs = append(r.emptyDirs, &returnedFile{File: journal.File{Name: name}, isDir: true, pattern: f.Pattern})
 		return nil
 	}
+
 	if f.HasFailed && r.tracksFiles {
 		if f.Pattern.IsOptional { // the file of --out
 			return nil
 		}
 		name += failedSuffix
 	}
+
 	// If stdout was too large for memory, it is already being written to the job's output file (the target). A returned
 	// file must not have the same name.
 	if t := r.target; t != nil && t.IsOpen() && r.dir.Relative(t.Name) == name {
 		return joberr.Final(fmt.Errorf("the program wrote %s itself and also printed. Remove --out, or let the program write only to stdout", name))
 	}
+
 	if r.isSaved[name] {
 		return fmt.Errorf("the host returned %s twice", name)
 	}
 	r.isSaved[name] = true
+
 	// LiftOutLimit exempts output files from MaxOutput.
 	r.size += f.Info.Size()
 	isTooLarge := r.size > r.cfg.MaxOutput || r.size < 0
 	if isTooLarge && !r.cfg.LiftOutLimit {
 		return joberr.Final(fmt.Errorf("return %s: %w", name, rules.OutputTooLarge(r.cfg.MaxOutput)))
 	}
+
 	if r.stage.Owner == "" {
 		r.stage.Owner = name
 	}
@@ -97,6 +102,7 @@ func (r *receiver) Save(f link.Returned, content io.Reader) error {
 	if err != nil {
 		return joberr.Final(fmt.Errorf("return %s: %w", name, err))
 	}
+
 	r.files = append(r.files, &returnedFile{File: journal.File{Name: name}, pattern: f.Pattern, staged: staged, modified: f.Info.ModTime()})
 	if r.job != nil {
 		r.job.Arrivals.Names = append(r.job.Arrivals.Names, name)
@@ -117,6 +123,7 @@ func (r *receiver) commit(took time.Duration, hasFailed bool) error {
 	if err := r.stage.SyncFiles(); err != nil {
 		return fmt.Errorf("sync the returned files: %w", err)
 	}
+
 	r.setTimes(took)
 	if err := r.replaceAll(hasFailed); err != nil {
 		return err
@@ -124,6 +131,7 @@ func (r *receiver) commit(took time.Duration, hasFailed bool) error {
 	if err := r.stage.SyncNames(); err != nil {
 		return fmt.Errorf("sync the returned files: %w", err)
 	}
+
 	if hasFailed || r.job == nil {
 		return nil
 	}
@@ -139,9 +147,11 @@ func (r *receiver) setTimes(took time.Duration) {
 	if len(r.files) < 2 {
 		return
 	}
+
 	now := time.Unix(0, journal.Stat(r.files[len(r.files)-1].staged).Mtime)
 	slices.SortStableFunc(r.files, func(a, b *returnedFile) int { return a.modified.Compare(b.modified) })
 	newest := r.files[len(r.files)-1].modified
+
 	t := now.Add(-took)
 	for i, f := range r.files {
 		if i > 0 && f.modified.After(r.files[i-1].modified) {
@@ -160,6 +170,7 @@ func (r *receiver) replaceAll(hasFailed bool) error {
 	if len(r.launch.Remote.Return) == 0 {
 		return nil
 	}
+
 	if r.job != nil {
 		defer r.receipts.Lock()()
 		stale = r.findStale(hasFailed)
@@ -169,17 +180,20 @@ func (r *receiver) replaceAll(hasFailed bool) error {
 			return joberr.Final(err)
 		}
 	}
+
 	if r.job != nil {
 		if err := r.record(hasFailed); err != nil {
 			return err
 		}
 		run.RemoveReturned(r.job.JobSpec, stale)
 	}
+
 	for _, d := range r.emptyDirs {
 		if err := r.stage.MakeDir(d.path); err != nil {
 			return joberr.Final(fmt.Errorf("write %s: %w", d.Name, err))
 		}
 	}
+
 	// New versions of input files are moved last, so that an attempt interrupted here is retried with the original inputs.
 	for _, isSent := range []bool{false, true} {
 		for _, f := range r.files {
@@ -224,10 +238,12 @@ func (r *receiver) resolveDestination(f *returnedFile, stale map[string]bool) er
 	if r.transfers.isProtected(f.Name, existing) {
 		return fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", f.Name)
 	}
+
 	f.path = output.Resolve(r.dir.Path, f.Name)
 	if f.isDir && existing != nil && existing.IsDir() {
 		return nil
 	}
+
 	isConfined := output.IsInside(r.dir.Path, f.path)
 	if !isConfined && f.pattern.FollowsLinks {
 		isConfined = output.IsInside(output.Resolve(r.dir.Path, f.pattern.LiteralPath()), f.path)
@@ -235,12 +251,14 @@ func (r *receiver) resolveDestination(f *returnedFile, stale map[string]bool) er
 	if !isConfined {
 		return fmt.Errorf("write %s: a symbolic link leads outside the current directory; name the link in --return, without a wildcard", f.Name)
 	}
+
 	needed := filepath.Dir(f.Name)
 	if f.isDir {
 		needed = f.Name
 	} else if existing != nil && !existing.Mode().IsRegular() && !hasOnlyStale(f.Name, stale) {
 		return fmt.Errorf("write %s: not a regular file", f.Name)
 	}
+
 	dir := existingDir(needed)
 	for name := needed; name != dir; name = filepath.Dir(name) {
 		if run.Exists(name) && !stale[name] {
@@ -332,6 +350,7 @@ func (r *receiver) replace(f *returnedFile) error {
 // finish ends an attempt whose program has returned err, and returns the attempt's error.
 func (r *receiver) finish(result *exec.Result, err error) error {
 	defer r.stage.Discard()
+
 	_, isFailure := errors.AsType[*exec.Failure](err)
 	if err == nil {
 		return r.commit(result.Duration, false)
@@ -339,6 +358,7 @@ func (r *receiver) finish(result *exec.Result, err error) error {
 	if !isFailure || errors.Is(err, link.ErrIncomplete) || len(r.files) == 0 {
 		return err
 	}
+
 	commitErr := r.commit(result.Duration, true)
 	switch {
 	case r.job == nil:

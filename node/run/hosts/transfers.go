@@ -114,6 +114,7 @@ type runFrontend struct {
 // A file that the command names by an absolute path is not sent, and must already exist on the hosts.
 func (f *runFrontend) Plan() (link.Plan, error) {
 	plan := link.Plan{Setup: link.Setup{Threads: f.cfg.Threads, WorkRoot: f.cfg.HostDir}, Sharing: f.cfg.Sharing}
+
 	env, err := run.LookUpEnv(f.cfg.Env)
 	if err != nil {
 		return plan, err
@@ -121,18 +122,21 @@ func (f *runFrontend) Plan() (link.Plan, error) {
 	for _, name := range f.cfg.Env {
 		plan.Env = append(plan.Env, name+"="+env[name])
 	}
+
 	add := func(name string) {
 		name = f.dir.Relative(name)
 		if !slices.ContainsFunc(plan.Files, func(sent link.File) bool { return output.IsInside(sent.Name, name) }) {
 			plan.Files = append(plan.Files, link.File{Source: name, Name: name, Except: f.leftOut, OnOmit: f.warnOmitted})
 		}
 	}
+
 	for _, name := range f.cfg.With {
 		if err := checkLocal(f.dir.Relative(name)); err != nil && f.cfg.Sharing == pool.NotShared {
 			return plan, fmt.Errorf("--with: %w, so hosts cannot have it under that name; link it into this directory, or use --shared-fs", err)
 		}
 		add(name)
 	}
+
 	if err := f.checkSendable(f.cfg.Command[0]); err != nil {
 		return plan, err
 	}
@@ -185,6 +189,7 @@ func (f *runFrontend) Launch(j *run.JobSpec, slot *pool.Slot, l *Launch) error {
 	if len(host.GPUs) > 0 {
 		l.Env = append(l.Env, gpu.Variable+"="+host.GPUs[slot.Index])
 	}
+
 	l.Path, l.Remote.Return = f.cfg.Command[0], j.Returns
 	inputs := f.existingInputs(j)
 	if host.IsShared { // the host sees the run's directory under the same path
@@ -196,6 +201,7 @@ func (f *runFrontend) Launch(j *run.JobSpec, slot *pool.Slot, l *Launch) error {
 		}
 		return nil
 	}
+
 	l.Remote.Return = f.dir.HostReturns(j)
 	l.Remote.ReturnsOnFailure = len(j.Returns) > 0
 	for _, p := range l.Remote.Return {
@@ -222,10 +228,12 @@ func (f *runFrontend) existingInputs(j *run.JobSpec) (inputs []run.NamedFile) {
 	if j.Input.IsFile && f.command.IsInputInArgs {
 		inputs = append(inputs, run.NamedFile{Name: j.Name})
 	}
+
 	named := slices.DeleteFunc(f.namedFiles(j), func(file run.NamedFile) bool { return file.TouchesResult && file.Pattern != nil })
 	if !j.Input.IsFile {
 		named = append(named, run.NamedFile{Name: j.Name, MayBeDir: true})
 	}
+
 	for _, file := range named {
 		stamp := journal.Stat(file.Name)
 		switch {
@@ -252,11 +260,13 @@ func (f *runFrontend) addInputs(j *run.JobSpec, inputs []run.NamedFile, l *Launc
 			return err
 		}
 	}
+
 	// A directory is sent without the results of earlier attempts, which would otherwise mix with the new ones.
 	var results map[string]bool
 	if slices.ContainsFunc(inputs, func(in run.NamedFile) bool { return f.dir.TouchesResult(j, in.Name) }) {
 		results = f.receipts.ReturnedEarlier(j, journal.Received, journal.Salvaged)
 	}
+
 	for _, in := range inputs {
 		name := filepath.Clean(in.Name)
 		// followsInput is set if the file is the job's input, or its name derives from the input's name.
@@ -264,6 +274,7 @@ func (f *runFrontend) addInputs(j *run.JobSpec, inputs []run.NamedFile, l *Launc
 		if isRenamed && followsInput {
 			name = nameOnHost(f.dir, name)
 		}
+
 		// isInSetup is set if the file is among those of --with, which every host gets before its first job.
 		isInSetup := slices.ContainsFunc(f.cfg.With, func(with string) bool { return output.IsInside(f.dir.Relative(with), name) })
 		switch {

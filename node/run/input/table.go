@@ -70,6 +70,7 @@ func (t *Table) peek(ctx context.Context, scan rowScanner, visit func(Row) bool)
 		t.stream = io.MultiReader(consumed, stdin)
 		path, stdin = Stdin, io.TeeReader(stdin, consumed)
 	}
+
 	err = scan(ctx, path, stdin, func(row Row) error {
 		if !visit(row) {
 			return errStopped
@@ -91,6 +92,7 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 			if i == 0 && t.stream != nil {
 				path, stdin = Stdin, t.stream
 			}
+
 			var last Row
 			err := t.scanRows(ctx, path, stdin, func(row Row) error {
 				if isHeader {
@@ -100,6 +102,7 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 					isHeader, header = false, row.Cells
 					return nil
 				}
+
 				if isRepeatedHeader(row.Cells, header) {
 					return nil
 				}
@@ -109,6 +112,7 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 				if t.Warn != nil && row.isSeparatorAmbiguous && last.Line == 0 {
 					t.Warn(Describe(name) + " splits as well at commas as at semicolons, and semicolons are used; a first line sep=, or sep=; decides")
 				}
+
 				n++
 				last = row
 				if !yield(Record{N: n, Fields: row.Cells, Text: row.Text}, nil) {
@@ -116,12 +120,14 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 				}
 				return nil
 			})
+
 			if err != nil {
 				if err != errStopped {
 					yield(Record{}, fmt.Errorf("read the table from %s: %w", Describe(name), err))
 				}
 				return
 			}
+
 			if t.Warn != nil && isTotal(last.Cells) {
 				t.Warn(fmt.Sprintf("the last row of %s looks like a total, but is a job like the others: %.200q; remove line %d unless you mean it", Describe(name), last.Text, last.Line))
 			}
@@ -176,6 +182,7 @@ func (t *Table) scanRows(ctx context.Context, path string, stdin io.Reader, emit
 		newReader := func(r io.Reader, comma rune) rowReader { return newTableReader(blankOutTitle(r, t.HeaderLine), comma) }
 		return Read(ctx, path, stdin, func(in *bufio.Reader) error { return scanCSV(in, t.Comma, newReader, emit) })
 	}
+
 	isTitle := t.HeaderLine != "" // the scan is still above the header
 	err := t.scanLines(ctx, path, stdin, func(row Row) error {
 		if isTitle && row.Text != t.HeaderLine {
@@ -184,6 +191,7 @@ func (t *Table) scanRows(ctx context.Context, path string, stdin io.Reader, emit
 		isTitle = false
 		return emit(row)
 	})
+
 	if err == nil && isTitle {
 		return fmt.Errorf("it lacks the header %q", t.HeaderLine)
 	}
@@ -224,15 +232,18 @@ func scanCSV(in *bufio.Reader, comma rune, newReader func(io.Reader, rune) rowRe
 	if err != nil {
 		return err
 	}
+
 	_, _ = in.Peek(1) // a read error recurs at the next read
 	head, _ := in.Peek(in.Buffered())
 	if bytes.HasPrefix(head, []byte("PK\x03\x04")) || bytes.Contains(head, []byte{0}) {
 		return errors.New("the file is not text; export a workbook as CSV first")
 	}
+
 	var text io.Reader = in
 	if !bytes.Contains(head, []byte("\n")) && bytes.Contains(bytes.TrimRight(head, "\r"), []byte("\r")) {
 		head, text = bytes.ReplaceAll(head, []byte("\r"), []byte("\n")), crReader{in}
 	}
+
 	isAmbiguous := false
 	if m := separatorHint.FindSubmatch(head); m != nil {
 		comma, _ = utf8.DecodeRune(m[1])
@@ -241,6 +252,7 @@ func scanCSV(in *bufio.Reader, comma rune, newReader func(io.Reader, rune) rowRe
 	} else if comma == 0 {
 		comma, isAmbiguous = guessSeparator(head, newReader)
 	}
+
 	var buf bytes.Buffer
 	read, w := newReader(text, comma), csv.NewWriter(&buf)
 	w.Comma = comma
@@ -255,6 +267,7 @@ func scanCSV(in *bufio.Reader, comma rune, newReader func(io.Reader, rune) rowRe
 		if isBlank(cells) {
 			continue
 		}
+
 		buf.Reset()
 		if err := w.WriteAll([][]string{cells}); err != nil {
 			return err
@@ -315,6 +328,7 @@ func guessSeparator(head []byte, newReader func(io.Reader, rune) rowReader) (_ r
 				rows++
 			}
 		}
+
 		if rows > bestRows {
 			best, bestRows = comma, rows
 		}

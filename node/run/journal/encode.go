@@ -222,12 +222,14 @@ func decodeRecord(payload []byte) (*Record, error) {
 	if !isRecord(payload) {
 		return nil, errMalformed
 	}
+
 	h := decodeHeader(payload)
 	r := &Record{
 		Job: h.job, ID: h.id, State: h.state, Origin: h.origin, Revision: h.revision,
 		IsFile: h.flags&flagFile != 0, WroteTarget: h.flags&flagWroteTarget != 0,
 		HasGrown: h.flags&flagGrown != 0,
 	}
+
 	d := decoder{rest: payload[recordHeaderSize:]}
 	r.Time = d.time()
 	r.Name = d.string()
@@ -240,6 +242,7 @@ func decodeRecord(payload []byte) (*Record, error) {
 	r.Output = d.blob()
 	r.Inline = append([]byte(nil), d.bytes(d.int())...)
 	r.LostFiles = d.strings()
+
 	if h.flags&flagInput != 0 {
 		r.Input = d.stamp()
 	}
@@ -256,6 +259,7 @@ func decodeRecord(payload []byte) (*Record, error) {
 		r.HasFiles = d.bool()
 		r.Files = d.files()
 	}
+
 	r.InputChange, r.Doubts = d.doubts()
 	return r, d.err
 }

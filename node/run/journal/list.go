@@ -27,10 +27,12 @@ func List(state string) (runs []Info, _ error) {
 	if err := CheckFormat(state); err != nil {
 		return nil, err
 	}
+
 	scopes, err := Scopes(state)
 	if err != nil {
 		return nil, fmt.Errorf("list the runs: %w", err)
 	}
+
 	for _, scope := range scopes {
 		all, err := listScope(state, scope)
 		if err != nil {
@@ -38,6 +40,7 @@ func List(state string) (runs []Info, _ error) {
 		}
 		runs = append(runs, slices.DeleteFunc(all, func(r Info) bool { return !r.isUnfinished })...)
 	}
+
 	slices.SortStableFunc(runs, func(a, b Info) int { return a.Began.Compare(b.Began) })
 	return runs, nil
 }
@@ -56,6 +59,7 @@ func listScope(state, scope string) (runs []Info, _ error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the runs: %w", err)
 	}
+
 	indexes := map[string]int{}
 	for _, s := range segments {
 		if err := s.ReadInvocation(); err != nil {
@@ -65,6 +69,7 @@ func listScope(state, scope string) (runs []Info, _ error) {
 		if inv == nil {
 			continue
 		}
+
 		identity := inv.Run
 		if scope == "" { // the history may have several runs of one command, which only their names tell apart
 			identity += inv.Name
@@ -75,9 +80,11 @@ func listScope(state, scope string) (runs []Info, _ error) {
 			indexes[identity] = i
 			runs = append(runs, Info{ID: inv.Run, Name: inv.Name, Began: inv.Time})
 		}
+
 		runs[i].Invocation = inv
 		runs[i].Segments = append(runs[i].Segments, s)
 	}
+
 	for i := range runs {
 		if err := runs[i].summarize(); err != nil {
 			return nil, fmt.Errorf("list the runs: %w", err)
@@ -162,10 +169,12 @@ func (r *Info) Remove(how Disposal) error {
 			return fmt.Errorf("the run is active in %s; stop it first", s.Invocation.Process())
 		}
 	}
+
 	last := r.Segments[len(r.Segments)-1]
 	if !IsKeyScope(last.Scope) {
 		return Retire(r.Segments, how)
 	}
+
 	inv := *r.Invocation
 	inv.IsImported = false
 	w, err := Create(last.state, last.Scope, inv)
@@ -173,6 +182,7 @@ func (r *Info) Remove(how Disposal) error {
 		return err
 	}
 	defer w.Close()
+
 	if err := w.AppendEvent(Event{Type: EventFinished}); err != nil {
 		return err
 	}

@@ -51,6 +51,7 @@ func mergeLogs(state, dir string, now time.Time, isErased func(*Attempt) bool) e
 		if isLogLive(state, path) {
 			continue
 		}
+
 		sources = append(sources, path)
 		err := new(logCursor).read(path, func(a *Attempt) {
 			isNeeded = isNeeded || isErased(a)
@@ -60,9 +61,11 @@ func mergeLogs(state, dir string, now time.Time, isErased func(*Attempt) bool) e
 			return err
 		}
 	}
+
 	if !isNeeded {
 		return nil
 	}
+
 	attempts := x.list()
 	if isErased != nil {
 		attempts = slices.DeleteFunc(attempts, isErased)
@@ -70,6 +73,7 @@ func mergeLogs(state, dir string, now time.Time, isErased func(*Attempt) bool) e
 	if err := writeLog(dir, attempts); err != nil {
 		return err
 	}
+
 	for _, path := range sources {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -115,10 +119,12 @@ func writeLog(dir string, attempts []*Attempt) error {
 	if len(attempts) == 0 {
 		return nil
 	}
+
 	temp, err := os.CreateTemp(dir, mergePrefix)
 	if err != nil {
 		return err
 	}
+
 	path := filepath.Join(dir, attempts[0].Time.UTC().Format(nameLayout)+"-"+rand.Text()[:8])
 	err = durable.Replace(path, temp, func(w io.Writer) error {
 		buffered := bufio.NewWriter(w)
@@ -128,6 +134,7 @@ func writeLog(dir string, attempts []*Attempt) error {
 		}
 		return buffered.Flush()
 	})
+
 	_ = os.Chtimes(path, time.Time{}, attempts[len(attempts)-1].Time) // on failure, the next merge removes the expired attempts
 	return err
 }
@@ -186,6 +193,7 @@ func sweepResults(state string, now time.Time, budget int64) {
 			logs = append(logs, File{Name: path, Stamp: Stat(path)})
 		}
 	}
+
 	slices.SortFunc(logs, func(a, b File) int { return cmp.Compare(b.Stamp.Mtime, a.Stamp.Mtime) })
 	for _, log := range logs {
 		budget -= log.Stamp.Size

@@ -84,10 +84,12 @@ func scanFile(path string, offset int64, visit func(offset int64, frame []byte) 
 		return offset, err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil || info.Size() <= offset {
 		return offset, err
 	}
+
 	size := info.Size()
 	r := bufio.NewReaderSize(io.NewSectionReader(f, offset, size-offset), int(min(size-offset, 256<<10)))
 	var frame []byte
@@ -100,16 +102,19 @@ func scanFile(path string, offset int64, visit func(offset int64, frame []byte) 
 		if length > maxPayloadSize || offset+frameHeaderSize+length > size {
 			break
 		}
+
 		frame = slices.Grow(frame[:0], int(frameHeaderSize+length))[:frameHeaderSize+length]
 		if _, err := io.ReadFull(r, frame); err != nil {
 			return end, ignoreEOF(err)
 		}
+
 		if length == 0 { // bytes that are not written yet, or were lost
 			break
 		}
 		if !isIntact(frame) {
 			continue
 		}
+
 		if err := visit(offset, frame); err != nil {
 			return end, err
 		}
@@ -182,6 +187,7 @@ func (s *Segment) openUnverified(b Blob) (*BlobReader, error) {
 	if b.Location != InOutputs && b.Location != InFile {
 		return nil, ErrDeleted
 	}
+
 	path, offset := s.blobPath(b)
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {

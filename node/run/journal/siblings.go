@@ -12,11 +12,13 @@ func Siblings(state, scope, key string) map[string]*Record {
 			records[r.Key] = r
 		}
 	}
+
 	scopes, _ := Scopes(state)
 	for _, other := range scopes {
 		if other == scope || IsKeyScope(other) {
 			continue
 		}
+
 		segments, _ := ScopeSegments(state, other)
 		for _, s := range segments {
 			if s.ReadInvocation() != nil || s.Invocation == nil {
@@ -25,6 +27,7 @@ func Siblings(state, scope, key string) map[string]*Record {
 			if s.Invocation.Key != key { // all segments of a run have the same key
 				break
 			}
+
 			_, _ = s.Read(0, func(e Entry) error {
 				if r := e.Record; r != nil && r.Key != "" {
 					r.Source = s

@@ -97,6 +97,7 @@ func sweepHistory(state string, now time.Time, budget int64) {
 		age              time.Duration
 		records, outputs int64
 	}
+
 	var history []usage
 	var records, outputs int64
 	segments, _ := ScopeSegments(state, "")
@@ -106,12 +107,14 @@ func sweepHistory(state string, now time.Time, budget int64) {
 			_ = s.Remove()
 			continue
 		}
+
 		total, stored := s.Size()
 		u := usage{s, age, total - stored, stored}
 		history = append(history, u)
 		records += u.records
 		outputs += u.outputs
 	}
+
 	slices.SortStableFunc(history, func(a, b usage) int { return cmp.Compare(b.age, a.age) })
 	for _, u := range history {
 		isDue := u.age > outputRetention || records+outputs > budget
@@ -120,6 +123,7 @@ func sweepHistory(state string, now time.Time, budget int64) {
 			outputs -= u.outputs
 		}
 	}
+
 	for _, u := range history {
 		if records > budget {
 			_ = u.Remove()
@@ -136,6 +140,7 @@ func sweepScope(state, scope string, now time.Time) {
 	if err != nil {
 		return
 	}
+
 	for _, s := range segments {
 		age := s.age(now)
 		idle = min(idle, age)
@@ -148,13 +153,16 @@ func sweepScope(state, scope string, now time.Time) {
 			removeOld(s.Dir, now, logPrefix)
 		}
 	}
+
 	if !IsKeyScope(scope) && idle < leftoverGracePeriod {
 		return
 	}
+
 	runs, err := listScope(state, scope)
 	if err != nil {
 		return
 	}
+
 	isNeeded := idle < leftoverGracePeriod
 	for _, r := range runs {
 		if r.Invocation.Key != "" && idle < recordRetention {
@@ -170,6 +178,7 @@ func sweepScope(state, scope string, now time.Time) {
 			}
 		}
 	}
+
 	if !isNeeded {
 		_ = Retire(segments, KeepNothing)
 		_ = os.Remove(filepath.Join(dir, controlName)) // Retire ignores a scope without segments

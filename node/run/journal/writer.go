@@ -73,9 +73,11 @@ func (w *Writer) createFiles() (err error) {
 	if err != nil {
 		return err
 	}
+
 	if err := markFormat(w.state); err != nil {
 		return err
 	}
+
 	create := func(name string) (*os.File, error) {
 		return os.OpenFile(w.path(name), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	}
@@ -86,12 +88,14 @@ func (w *Writer) createFiles() (err error) {
 	if _, err := w.live.Write([]byte{'\n'}); err != nil {
 		return err
 	}
+
 	if w.outputs, err = create(outputsName); err != nil {
 		return err
 	}
 	if w.journal, err = create(journalName); err != nil {
 		return err
 	}
+
 	for dir := w.Dir; dir != filepath.Dir(filepath.Clean(w.state)); dir = filepath.Dir(dir) {
 		w.unsynced = append(w.unsynced, dir)
 	}
@@ -127,8 +131,10 @@ func (w *Writer) Append(records ...Record) error {
 	if err := w.checkAlive(now); err != nil {
 		return err
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.buf = w.buf[:0]
 	for _, r := range records {
 		if r.Time.IsZero() {
@@ -142,6 +148,7 @@ func (w *Writer) Append(records ...Record) error {
 		}
 		w.buf = appendRecord(w.buf, &r)
 	}
+
 	return w.wrapError(w.write(w.buf))
 }
 
@@ -191,16 +198,19 @@ func (w *Writer) Store(out Source) (Blob, error) {
 		}
 		return w.StoreBytes(data)
 	}
+
 	sum, err := checksumOf(io.NewSectionReader(out, 0, size), size)
 	if err != nil {
 		return Blob{}, fmt.Errorf("read the output: %w", err)
 	}
+
 	blob := Blob{Location: InFile, Offset: w.files.Add(1), Size: size, CRC: sum}
 	path, _ := w.blobPath(blob)
 	if err := storeFile(path, out); err != nil {
 		_ = os.Remove(path) // frees the space
 		return Blob{}, w.wrapError(err)
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unsynced = append(w.unsynced, path, w.Dir)

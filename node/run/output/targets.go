@@ -57,10 +57,12 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 	if err := t.pattern.Check(r); err != nil {
 		return nil, fmt.Errorf("--out %s: %w", t.text, err)
 	}
+
 	in, name := r.Name(), t.pattern.Expand(r)
 	if strings.HasSuffix(name, "/") || name == "" || strings.Contains(name, "\x00") {
 		return nil, fmt.Errorf("--out %s gives %q for %q, which is not a file name", t.text, name, in)
 	}
+
 	path := Resolve(t.workDir, name)
 	root := ""
 	if !r.IsFile && t.HasPlaceholder() {
@@ -69,6 +71,7 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 			return nil, fmt.Errorf("--out %s gives %q for the line %q, which is outside %s", t.text, name, in, cmp.Or(t.dir, "the current directory"))
 		}
 	}
+
 	var linkErr error
 	if r.IsFile {
 		source := Resolve(t.workDir, in)
@@ -80,17 +83,20 @@ func (t *Targets) Assign(r input.Record) (*Target, error) {
 				return nil, linkErr
 			}
 		}
+
 		if other, ok := t.assigned[source]; ok {
 			return nil, fmt.Errorf("--out %s gives %q for %q, which is also an input", t.text, in, other)
 		}
 		t.inputs[source] = true
 	}
+
 	if t.inputs[path] {
 		return nil, fmt.Errorf("--out %s gives %q for %q, which is also an input", t.text, name, in)
 	}
 	if other, ok := t.assigned[path]; ok {
 		return nil, fmt.Errorf("--out %s gives %q for both %q and %q", t.text, name, other, in)
 	}
+
 	t.assigned[path] = in
 	t.checkCase(name, path)
 	return &Target{Name: name, workDir: t.workDir, root: root, LinkErr: linkErr}, nil
@@ -136,6 +142,7 @@ func (t *Targets) syncEachDevice(sync func(dir string) error) error {
 	for path := range t.assigned {
 		dirs[filepath.Dir(path)] = true
 	}
+
 	isSynced := map[uint64]bool{}
 	for dir := range dirs {
 		info, err := os.Stat(dir)

@@ -129,11 +129,13 @@ func (f recordFormat) readHeader(in *bufio.Reader) (header []byte, _ error) {
 		if err != nil {
 			return nil, fmt.Errorf("invalid --header: %w", err)
 		}
+
 		head, _ := in.Peek(in.Size()) // a read error recurs at the next read
 		header = bytes.Clone(re.Find(head))
 		_, err = in.Discard(len(header))
 		return header, err
 	}
+
 	for range lines {
 		line, err := in.ReadBytes('\n')
 		header = append(header, line...)
@@ -196,6 +198,7 @@ func (b *blockBudget) get(ctx context.Context, size int) ([]byte, error) {
 			return buf[:0], nil
 		}
 		b.mu.Unlock()
+
 		select {
 		case <-b.freed:
 		case <-ctx.Done():
@@ -246,6 +249,7 @@ func (s *splitter) cut() ([]byte, error) {
 		if s.isAtEOF {
 			return nil, nil
 		}
+
 		if len(s.data) >= s.size {
 			s.size = (s.size*13+9)/10 + 1
 		}
@@ -331,6 +335,7 @@ func (src pipeSource) splitStream(ctx context.Context, emit func(header, data []
 		if o.skipEmpty {
 			s.in = &nonBlankReader{in: in}
 		}
+
 		if _, err := s.skipFirstLines(in); err != nil {
 			return err
 		}
@@ -338,6 +343,7 @@ func (src pipeSource) splitStream(ctx context.Context, emit func(header, data []
 		if err != nil {
 			return err
 		}
+
 		for {
 			data, err := s.cut()
 			if err != nil || data == nil {
@@ -351,6 +357,7 @@ func (src pipeSource) splitStream(ctx context.Context, emit func(header, data []
 			}
 		}
 	})
+
 	if err == nil || err == errStop {
 		return nil
 	}
@@ -362,19 +369,23 @@ func (src pipeSource) streamBlocks(ctx context.Context) iter.Seq2[input.Record, 
 	if src.opts.roundRobin {
 		return src.roundRobinJobs(ctx)
 	}
+
 	return func(yield func(input.Record, error) bool) {
 		budget := &blockBudget{slots: src.slots, freed: make(chan struct{}, 1)}
 		checksums := crc32.MakeTable(crc32.Castagnoli)
 		n := 0
+
 		err := src.splitStream(ctx, func(header, data []byte) error {
 			n++
 			if len(header)+len(data) == 0 { // the block had only separators
 				return nil
 			}
+
 			buf, err := budget.get(ctx, len(data))
 			if err != nil {
 				return err
 			}
+
 			// The checksum keeps --resume from skipping a block whose data has changed.
 			name := fmt.Sprintf("block %d (%d bytes, CRC %08x)", n, len(data), crc32.Update(crc32.Checksum(header, checksums), checksums, data))
 			if !yield(input.Record{Seq: n, Fields: []string{""}, Text: name, Stdin: &memoryBlock{header, append(buf, data...), budget}}, nil) {
@@ -382,6 +393,7 @@ func (src pipeSource) streamBlocks(ctx context.Context) iter.Seq2[input.Record, 
 			}
 			return nil
 		})
+
 		if err != nil {
 			yield(input.Record{}, err)
 		}

@@ -45,11 +45,13 @@ func (o *Options) addReplacementTag(definition string) error {
 	if s.tag == "" {
 		return errors.New("want a tag, a space and Perl code, as in '{up} $_ = uc'")
 	}
+
 	source := `(?s)^()`
 	rest, isPositional := strings.CutPrefix(s.tag, "{")
 	if isPositional {
 		source = `(?s)^\{(?:(-?\d{1,9})\s*)??`
 	}
+
 	groups := tagGroup.Compiled().FindAllString(rest, -1)
 	for i, literal := range tagGroup.Compiled().Split(rest, -1) {
 		if len(groups) > 0 && strings.ContainsAny(literal, "()") {
@@ -60,10 +62,12 @@ func (o *Options) addReplacementTag(definition string) error {
 			source += groups[i]
 		}
 	}
+
 	var err error
 	if s.pattern, err = regexp.Compile(source); err != nil {
 		return err
 	}
+
 	if len(groups) > 0 {
 		s.code = captureReference.ReplaceAllString(s.code, "$${_capture${1}}")
 	}
@@ -108,6 +112,7 @@ func (x *syntax) matchExpression(s string) (p placeholder, length int) {
 	if !isClosed || strings.Contains(code, left) {
 		return p, 0
 	}
+
 	text := left + code + right
 	for i, name := range x.names {
 		if rest, ok := strings.CutPrefix(code, name+" "); ok && name != "" {
@@ -145,6 +150,7 @@ func (x *syntax) joinExpressions(args []string) (joined []string) {
 			text = after
 		}
 	}
+
 	for i := 0; i < len(args); i++ {
 		arg := args[i]
 		for isOpen(arg) && strings.Contains(strings.Join(args[i+1:], " "), right) {

@@ -28,6 +28,7 @@ func (inv *Invocation) records(ctx context.Context) iter.Seq2[input.Record, erro
 			}
 			return yield(input.Record{Fields: slices.Concat(rows...)}, nil)
 		}}
+
 		isFirst := true
 		for row, err := range r.rows(ctx) {
 			if err == nil && isFirst {
@@ -43,6 +44,7 @@ func (inv *Invocation) records(ctx context.Context) iter.Seq2[input.Record, erro
 				yield(input.Record{}, err)
 				return
 			}
+
 			if !g.add(row) {
 				return
 			}
@@ -80,17 +82,20 @@ func (g *grouper) add(row []string) bool {
 		if g.inv.usesPerl() && g.inv.evaluator.measuresLines {
 			g.inv.evaluator.dropResults(0)
 		}
+
 		isTooLong := len(g.rows) > 0 && g.length+added >= cmp.Or(o.maxChars, defaultMaxChars)
 		if len(g.rows) == g.maxRows() || isTooLong {
 			if !g.flush(len(g.rows)) {
 				return false
 			}
 		}
+
 		g.length += added
 		if len(g.rows) == 0 {
 			g.length = alone
 		}
 	}
+
 	g.rows = append(g.rows, row)
 	n := g.maxRows()
 	// With -m and -X, a full group is held back until another row arrives. It may be the last, which is spread over the slots.

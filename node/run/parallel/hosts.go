@@ -43,6 +43,7 @@ func findMachines(o *Options, cfg Config) (m machines, err error) {
 	if m.logins, err = o.readLogins(cfg.Stdin); err != nil {
 		return m, err
 	}
+
 	for _, l := range m.logins {
 		var n int
 		if l.isLocal() {
@@ -98,9 +99,11 @@ func (inv *Invocation) planHosts() (err error) {
 		}
 		return nil
 	}
+
 	if inv.dir, err = os.Getwd(); err != nil {
 		return err
 	}
+
 	plan.Env = []string{"PARALLEL_PID=" + strconv.Itoa(os.Getpid())}
 	for _, name := range o.env {
 		if name == "_" {
@@ -112,10 +115,12 @@ func (inv *Invocation) planHosts() (err error) {
 			}
 		}
 	}
+
 	plan.Dir, plan.Cleanup = ".", o.cleanup
 	if !inv.workDir.hasPlaceholder() {
 		plan.Dir = inv.hostDir(o.workDir)
 	}
+
 	for _, name := range o.baseFiles {
 		f := hostFile(name)
 		switch _, err := os.Stat(name); {
@@ -128,6 +133,7 @@ func (inv *Invocation) planHosts() (err error) {
 		}
 		plan.Files = append(plan.Files, f)
 	}
+
 	// Expanding --return with dummy values reveals a pattern that is wrong for all jobs.
 	_, err = inv.returnPatterns(&jobValues{values: slices.Repeat([]string{"VALUE"}, max(len(o.sources), 9)), login: &inv.logins[0]})
 	return err
@@ -164,6 +170,7 @@ func (h hostFrontend) Launch(spec *run.JobSpec, slot *pool.Slot, l *hosts.Launch
 	if l.Remote.Return, err = inv.returnPatterns(j); err != nil {
 		return err
 	}
+
 	for _, name := range expandNames(inv.transferFiles, j, verbatim) {
 		f := hostFile(name)
 		if _, err := os.Stat(name); err != nil {
@@ -175,6 +182,7 @@ func (h hostFrontend) Launch(spec *run.JobSpec, slot *pool.Slot, l *hosts.Launch
 		}
 		l.Files = append(l.Files, f)
 	}
+
 	_, l.Args = inv.shell.command(l.Line, false)
 	l.Path, l.Remote.Fallback = inv.shell.namesOnHost()
 	l.Args[0] = l.Path
@@ -216,6 +224,7 @@ func (inv *Invocation) returnPatterns(j *jobValues) (patterns []fileglob.Pattern
 		} else if rel, err := filepath.Rel(fileglob.Escape(inv.dir), glob); err == nil {
 			p.Base, p.Glob = inv.dir, rel
 		}
+
 		if _, err := filepath.Match(p.Glob, ""); err != nil {
 			return nil, fmt.Errorf("--return %s: %w; write a literal [ as \\[", glob, err)
 		}

@@ -49,6 +49,7 @@ func (inv *Invocation) Launch(r input.Record, slot int, host string) (run.Launch
 	if name := inv.opts.slotVariable; name != "" {
 		l.Env = append(l.Env, name+"="+strconv.Itoa(slot-1))
 	}
+
 	j := inv.valuesOn(host, r, slot)
 	// {host} and {sshlogin} normally become shell variables. The shell expands none in a quoted command, so build the
 	// line again with the host's values.
@@ -58,6 +59,7 @@ func (inv *Invocation) Launch(r input.Record, slot int, host string) (run.Launch
 	if host != "" { // hostFrontend does the rest
 		return l, nil
 	}
+
 	l.Dir = inv.workDir.expand(j, verbatim)
 	if l.Dir == temporaryDir { // "--wd ...": a directory per job
 		home, err := os.UserHomeDir()
@@ -72,6 +74,7 @@ func (inv *Invocation) Launch(r input.Record, slot int, host string) (run.Launch
 			return l, fmt.Errorf("--wd: %w", err)
 		}
 	}
+
 	l.Path, l.Args = inv.shell.command(l.Line, l.Dir == "")
 	if inv.nice != nil {
 		l.Path, l.Args = inv.nice[0], slices.Concat(inv.nice, l.Args)

@@ -30,6 +30,7 @@ func (o *Options) readLogins(stdin io.Reader) (logins []login, _ error) {
 	if len(o.logins)+len(o.loginFiles) == 0 {
 		return []login{{link.Spec{Name: localName}, localName}}, nil
 	}
+
 	var texts []string
 	files := slices.Clone(o.loginFiles)
 	for _, text := range splitLogins(strings.Join(o.logins, "\n")) {
@@ -39,6 +40,7 @@ func (o *Options) readLogins(stdin io.Reader) (logins []login, _ error) {
 			texts = append(texts, text)
 		}
 	}
+
 	for _, name := range files {
 		if name == input.Stdin && o.ReadsStdin() {
 			return nil, errors.New("stdin cannot provide both the hosts and the input; give the values after ::: or with -a")
@@ -52,6 +54,7 @@ func (o *Options) readLogins(stdin io.Reader) (logins []login, _ error) {
 			texts = append(texts, splitLogins(line)...)
 		}
 	}
+
 	for _, text := range texts {
 		l, err := parseLogin(text, cmp.Or(o.ssh, os.Getenv("PARALLEL_SSH")))
 		if err != nil {
@@ -61,6 +64,7 @@ func (o *Options) readLogins(stdin io.Reader) (logins []login, _ error) {
 			logins = append(logins, l)
 		}
 	}
+
 	if len(logins) == 0 {
 		return nil, errors.New("-S and --slf name no host; : stands for this machine")
 	}
@@ -91,6 +95,7 @@ func readLoginFile(name string, stdin io.Reader) ([]byte, error) {
 	case ".":
 		return os.ReadFile("/etc/parallel/sshloginfile")
 	}
+
 	content, err := os.ReadFile(name)
 	if err != nil && filepath.IsLocal(name) {
 		if content, presetErr := os.ReadFile(filepath.Join(presets, name)); presetErr == nil {
@@ -106,11 +111,13 @@ func parseLogin(text, client string) (login, error) {
 	if strings.HasPrefix(text, "@") {
 		return login{}, fmt.Errorf("-S %s: host groups are not supported; list the hosts", text)
 	}
+
 	count, name, err := link.CutCount(text)
 	name = strings.TrimSpace(name)
 	if err != nil || name == localName {
 		return login{link.Spec{Name: name, Count: count}, name}, err
 	}
+
 	address := name
 	if i := strings.LastIndexAny(name, blanks); i >= 0 && !strings.HasPrefix(name, "-") {
 		client, address = name[:i], name[i+1:]
@@ -119,6 +126,7 @@ func parseLogin(text, client string) (login, error) {
 	if client != "" {
 		words = []string{"/bin/sh", "-c", "exec " + client + ` "$@"`, "sh"}
 	}
+
 	spec, err := link.ParseSSH(address, words)
 	if client != "" && !slices.ContainsFunc(splitWords(client), func(word string) bool { return filepath.Base(word) == "ssh" }) {
 		spec.Command = append(words, address, "--", "sh") // another program may not accept the options of ssh

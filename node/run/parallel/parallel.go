@@ -58,6 +58,7 @@ func New(ctx context.Context, opts *Options, cfg Config) (_ *Invocation, err err
 			inv.evaluator.close()
 		}
 	}()
+
 	if err := inv.readJobLog(); err != nil {
 		return nil, err
 	}
@@ -68,9 +69,11 @@ func New(ctx context.Context, opts *Options, cfg Config) (_ *Invocation, err err
 		opts.pipe = false
 		opts.pipePart = false
 	}
+
 	if err := opts.checkSingleStream(cfg.Stdin); err != nil {
 		return nil, err
 	}
+
 	if inv.machines, err = findMachines(opts, cfg); err != nil {
 		return nil, err
 	}
@@ -82,22 +85,26 @@ func New(ctx context.Context, opts *Options, cfg Config) (_ *Invocation, err err
 			return nil, err
 		}
 	}
+
 	if err := inv.templates.parse(opts); err != nil {
 		return nil, err
 	}
 	if err := inv.planHosts(); err != nil {
 		return nil, err
 	}
+
 	needsColumnNames := opts.header != "" && !opts.pipe && !opts.pipePart && opts.resume != retryFailed
 	if !needsColumnNames { // {=name code =} is invalid until the header is read
 		if err := inv.compile(); err != nil {
 			return nil, err
 		}
 	}
+
 	needsTotal := inv.needsTotal || opts.halt.Percent > 0
 	if needsTotal && opts.pipe && !opts.pipePart {
 		return nil, errors.New("--pipe does not know the number of jobs, which {##}, {0#}, total_jobs() and a percentage in --halt need")
 	}
+
 	showsTotal := opts.Progress && !opts.pipe
 	if needsTotal || showsTotal || inv.shouldPrecheckReturns() {
 		preloaded := []input.Record{}
@@ -136,6 +143,7 @@ func (inv *Invocation) scan(ctx context.Context, total *int) iter.Seq2[input.Rec
 	case o.pipe:
 		all = pipe.streamBlocks
 	}
+
 	return func(yield func(input.Record, error) bool) {
 		n, seq := 0, 0
 		for r, err := range all(ctx) {
@@ -143,6 +151,7 @@ func (inv *Invocation) scan(ctx context.Context, total *int) iter.Seq2[input.Rec
 				yield(r, err)
 				return
 			}
+
 			seq++
 			r.Seq = cmp.Or(r.Seq, seq)
 			if inv.isSkipped(r) {
@@ -150,6 +159,7 @@ func (inv *Invocation) scan(ctx context.Context, total *int) iter.Seq2[input.Rec
 				inv.evaluator.dropResults(r.Seq)
 				continue
 			}
+
 			n++
 			r.N = n
 			if !yield(r, nil) {

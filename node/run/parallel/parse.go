@@ -26,6 +26,7 @@ func Parse(args []string) (*Options, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	o := defaultOptions()
 	var words []string // the words after the options; a preset may supply the first words of the command
 	for _, p := range presets {
@@ -35,6 +36,7 @@ func Parse(args []string) (*Options, error) {
 		}
 		words = append(words, rest...)
 	}
+
 	rest, err := o.parseOptions(args)
 	if err != nil || o.Info != "" {
 		return o, err
@@ -54,9 +56,11 @@ func (o *Options) readPresets() (presets []preset, _ error) {
 	if o.plain {
 		return nil, nil
 	}
+
 	home, _ := os.UserHomeDir() // without a home there are no files
 	dirs := []string{filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(home, ".config")), "parallel"), filepath.Join(home, ".parallel"), os.Getenv("PARALLEL_HOME")}
 	dirs = slices.DeleteFunc(slices.Compact(dirs), func(dir string) bool { return !filepath.IsAbs(dir) })
+
 	paths := []string{"/etc/parallel/config"}
 	for _, dir := range dirs {
 		paths = append(paths, filepath.Join(dir, "config"))
@@ -64,6 +68,7 @@ func (o *Options) readPresets() (presets []preset, _ error) {
 	if home != "" {
 		paths = append(paths, filepath.Join(home, ".parallelrc"))
 	}
+
 	if len(o.profiles) > 0 {
 		paths = nil
 	}
@@ -75,6 +80,7 @@ func (o *Options) readPresets() (presets []preset, _ error) {
 		}
 		paths = append(paths, name)
 	}
+
 	for _, path := range paths {
 		content, err := os.ReadFile(path)
 		if isMissingOrInaccessible(err) && len(o.profiles) == 0 {
@@ -108,6 +114,7 @@ func (o *Options) parseOptions(args []string) ([]string, error) {
 		if arg == "--" {
 			break
 		}
+
 		var err error
 		if long, isLong := strings.CutPrefix(arg, "--"); isLong {
 			name, value, hasValue := strings.Cut(long, "=")
@@ -116,6 +123,7 @@ func (o *Options) parseOptions(args []string) ([]string, error) {
 			}
 			continue
 		}
+
 		for bundle := arg[1:]; bundle != ""; {
 			name, value := "-"+bundle[:1], ""
 			bundle = bundle[1:]
@@ -145,6 +153,7 @@ func (o *Options) apply(name, value string, hasValue bool, args []string) ([]str
 	case !opt.isOptional() || isOptionalValue(opt, args[0]):
 		value, args = args[0], args[1:]
 	}
+
 	o.givenOptions = append(o.givenOptions, strings.Fields(opt.names)[0])
 	err = opt.set(o, value)
 	if _, isFormatted := errors.AsType[*formattedError](err); err != nil && !isFormatted {
@@ -185,6 +194,7 @@ func (o *Options) parseOperands(words []string) {
 			o.sources = append(o.sources, source{path: word, isLinked: isLinked})
 		}
 	}
+
 	if separators == 1 { // a lone ::: without values is not a source, so stdin may take its place
 		o.sources = slices.DeleteFunc(o.sources, func(s source) bool { return s.path == "" && len(s.values) == 0 })
 	}

@@ -84,6 +84,7 @@ func (src pipeSource) fileParts(context.Context) iter.Seq2[input.Record, error] 
 		if block < 0 { // --block -N means N parts for each slot (concurrent job)
 			block = total/(-block*int64(src.slots)) + 1
 		}
+
 		seq := 0
 		emit := func(r input.Record) error {
 			seq++
@@ -96,6 +97,7 @@ func (src pipeSource) fileParts(context.Context) iter.Seq2[input.Record, error] 
 			}
 			return nil
 		}
+
 		for _, s := range src.opts.sources {
 			if err := splitFile(s.path, block, src.opts.recordFormat(), emit); err == errStop {
 				return
@@ -114,15 +116,18 @@ func splitFile(path string, block int64, format recordFormat, emit func(input.Re
 		return err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
+
 	in := bufio.NewReaderSize(f, 64<<10)
 	skipped, err := format.skipFirstLines(in)
 	if err != nil {
 		return err
 	}
+
 	header, err := format.readHeader(in)
 	for offset := skipped + int64(len(header)); err == nil && offset < info.Size(); {
 		var end int64

@@ -51,6 +51,7 @@ func writeArchive(w io.Writer, files []File) error {
 			if err != nil {
 				return err
 			}
+
 			name := filepath.Join(f.Name, rel)
 			if info.IsDir() {
 				return archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name})
@@ -60,6 +61,7 @@ func writeArchive(w io.Writer, files []File) error {
 			}
 			return writeEntry(archive, source, name, false)
 		}
+
 		if err := (fileglob.Walker{Visit: visit, Skip: isBytecode, OnOmit: f.OnOmit}).Walk(f.Source); err != nil {
 			return err
 		}
@@ -75,10 +77,12 @@ func writeEntry(archive *tar.Writer, source, name string, remove bool) error {
 		return err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
+
 	err = archive.WriteHeader(&tar.Header{
 		Typeflag: tar.TypeReg, Name: name, Size: info.Size(), Mode: int64(info.Mode().Perm()), ModTime: info.ModTime(),
 		Format: tar.FormatPAX, PAXRecords: map[string]string{identityRecord: fileIdentity(source)},
@@ -86,6 +90,7 @@ func writeEntry(archive *tar.Writer, source, name string, remove bool) error {
 	if err != nil {
 		return err
 	}
+
 	if remove {
 		_ = os.Remove(source) // a failed removal does not affect the job's result
 	}
@@ -112,10 +117,12 @@ func FileReader(name string) func(io.Writer) error {
 			return err
 		}
 		defer f.Close()
+
 		info, err := f.Stat()
 		if err != nil {
 			return err
 		}
+
 		var content io.Reader = f
 		if info.Mode().IsRegular() {
 			content = io.LimitReader(f, info.Size())
@@ -144,6 +151,7 @@ func extract(r io.Reader, dir string, isPrivate bool) (entries []entry, _ error)
 		} else if err != nil && err != tar.ErrInsecurePath {
 			return entries, err
 		}
+
 		name := h.Name
 		if isPrivate {
 			if !IsInArea(name) {
@@ -151,6 +159,7 @@ func extract(r io.Reader, dir string, isPrivate bool) (entries []entry, _ error)
 			}
 			name = storedName(name)
 		}
+
 		path := resolveIn(dir, name)
 		switch {
 		case h.Typeflag == tar.TypeDir:
@@ -166,6 +175,7 @@ func extract(r io.Reader, dir string, isPrivate bool) (entries []entry, _ error)
 		if err != nil {
 			return entries, err
 		}
+
 		entries = append(entries, entry{name: h.Name, isDir: h.Typeflag == tar.TypeDir})
 	}
 }

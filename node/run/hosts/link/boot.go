@@ -99,6 +99,7 @@ func (b *booter) boot() (hostInfo, error) {
 	if err != errNotStarted {
 		return info, err
 	}
+
 	platform := ""
 	for p, names := range unames {
 		if slices.Contains(names, b.system) {
@@ -108,6 +109,7 @@ func (b *booter) boot() (hostInfo, error) {
 	if platform == "" {
 		return info, &permanentError{fmt.Errorf("the system %.60q is not supported", b.system)}
 	}
+
 	sibling := siblingPath(platform)
 	if _, err := os.Stat(sibling); err != nil && platform != ownPlatform {
 		return info, &permanentError{fmt.Errorf("the host needs a binary for %s; %s", platform, buildHint(platform))}
@@ -118,6 +120,7 @@ func (b *booter) boot() (hostInfo, error) {
 			return info, err
 		}
 	}
+
 	b.shell.stop(false) // waits for the rest of its stderr
 	return info, &permanentError{fmt.Errorf("cannot install or start workmanager in ~/.cache or a temporary directory (%s); if the host needs a static binary, %s",
 		lastMessage(b.shell.stderr()), buildHint(platform))}
@@ -129,14 +132,17 @@ func (b *booter) start(e *executable, platform string) (info hostInfo, _ error) 
 	if err != nil {
 		return info, &permanentError{fmt.Errorf("read the binary: %w", err)}
 	}
+
 	marker := "workmanager-" + rand.Text()
 	// If the write fails, the command has exited, and the next read reports that.
 	fmt.Fprintf(b.shell, bootScript, marker, hash, "'"+strings.Join(unames[platform], "'|'")+"'")
+
 	for sends := 0; ; {
 		line, err := b.readMarkedLine(marker + " ")
 		if err != nil {
 			return info, err
 		}
+
 		switch step, value, _ := strings.Cut(line, " "); {
 		case step == "system":
 			b.system = value
@@ -168,6 +174,7 @@ func (b *booter) readMarkedLine(prefix string) (string, error) {
 			}
 			return strings.TrimSuffix(rest, "\n"), nil
 		}
+
 		b.loginOutputBytes += len(line)
 		if b.loginOutputBytes > maxLoginOutput {
 			return "", &permanentError{fmt.Errorf("the login printed more than %d MiB before a shell answered", maxLoginOutput>>20)}

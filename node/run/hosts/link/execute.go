@@ -85,9 +85,11 @@ func (h *Host) Execute(ctx context.Context, req Request) (*exec.Result, error) {
 	if req.CopyStderr != nil {
 		response.stderr = io.MultiWriter(stderr, req.CopyStderr)
 	}
+
 	result := &exec.Result{Start: time.Now()}
 	err := h.exchange(ctx, &req, response, result)
 	result.Stderr = stderr.bytes()
+
 	switch o := response.outcome; {
 	case ctx.Err() != nil && err != nil:
 		err = context.Cause(ctx)
@@ -119,6 +121,7 @@ func (h *Host) Execute(ctx context.Context, req Request) (*exec.Result, error) {
 			return result, err
 		}
 	}
+
 	result.Close()
 	return result, err
 }
@@ -137,12 +140,14 @@ func (h *Host) exchange(ctx context.Context, req *Request, response *responseRea
 		}()
 		request = u
 	}
+
 	body, err := h.post(ctx, routeRun, request)
 	response.err = err
 	if err != nil {
 		return err
 	}
 	defer body.Close()
+
 	response.body = bufio.NewReader(body)
 	if req.IsStreamed {
 		result.Output = command.BytesOutput(nil)
@@ -154,6 +159,7 @@ func (h *Host) exchange(ctx context.Context, req *Request, response *responseRea
 	if err = cmp.Or(err, response.err); err != nil {
 		return err
 	}
+
 	result.Exit = sanitizeExit(response.outcome.Exit, time.Since(result.Start))
 	result.Start = time.Now().Add(-result.Duration) // by this machine's clock
 	if !response.outcome.HasFiles {
@@ -231,6 +237,7 @@ func (req *Request) receiveFiles(response *responseReader) error {
 				return err
 			}
 		}
+
 		response.err = err
 		if err != nil {
 			return err

@@ -127,8 +127,10 @@ func NewGroup(cfg Config) *Group {
 	if isSlurmLocal {
 		cfg.Hosts = []Spec{{Name: "slurm", Command: []string{"/bin/sh"}}}
 	}
+
 	cfg.Hosts = slices.Clone(cfg.Hosts)
 	g := &Group{cfg: cfg, isSlurmLocal: isSlurmLocal, logins: make(chan struct{}, maxLogins), terminal: make(chan struct{}, 1)}
+
 	seen := map[string]int{}
 	for i := range cfg.Hosts {
 		spec := &cfg.Hosts[i]
@@ -144,6 +146,7 @@ func NewGroup(cfg Config) *Group {
 // Run adds hosts to p until ctx is done. It returns when all commands have exited.
 func (g *Group) Run(ctx context.Context, plan Plan, p Pool) {
 	g.plan, g.pool = plan, p
+
 	var connectLoops sync.WaitGroup
 	for i, spec := range g.cfg.Hosts {
 		s := g.sources[i]
@@ -155,9 +158,11 @@ func (g *Group) Run(ctx context.Context, plan Plan, p Pool) {
 					return err
 				}
 				defer g.track(h)()
+
 				if g.cfg.Slurm != nil {
 					return g.provideSlurmHosts(ctx, s, h, onUp)
 				}
+
 				h.Name = spec.Name
 				h.isSSH = spec.configCommand != nil
 				h.hasCrashed = !previous.IsZero() && h.hasCrashedSince(previous)
@@ -166,6 +171,7 @@ func (g *Group) Run(ctx context.Context, plan Plan, p Pool) {
 			})
 		})
 	}
+
 	connectLoops.Wait()
 	g.stopping.Wait()
 }
@@ -193,6 +199,7 @@ func (g *Group) keepConnected(ctx context.Context, s *source, session func(onUp 
 		if ctx.Err() != nil {
 			return
 		}
+
 		wasUp := !upSince.IsZero()
 		isClosedByRun := errors.Is(err, ErrSetAside) || errors.Is(err, ErrReleased) // the run itself closed the link
 		isFinal := isClosedByRun || isPermanent(err)
@@ -204,10 +211,12 @@ func (g *Group) keepConnected(ctx context.Context, s *source, session func(onUp 
 			g.pool.Notice(fmt.Sprintf("%s: %v", s.name, err))
 		}
 		isReported = true
+
 		backoff = min(max(2*backoff, minBackoff), maxBackoff)
 		if wasUp && time.Since(upSince) > stableTime {
 			backoff = minBackoff
 		}
+
 		g.update(func() {
 			s.state = s.state.afterSession(wasUp, isFinal)
 			s.reason = err.Error()
@@ -218,6 +227,7 @@ func (g *Group) keepConnected(ctx context.Context, s *source, session func(onUp 
 				backoff = min(backoff, maxOutageBackoff)
 			}
 		})
+
 		if isFinal || ctxtime.Sleep(ctx, backoff) != nil {
 			return
 		}
@@ -263,6 +273,7 @@ func (g *Group) startLogin(ctx context.Context, s *source, args []string, semaph
 	countPrompts(1)
 	endPrompt := sync.OnceFunc(func() { countPrompts(-1) })
 	defer endPrompt()
+
 	select {
 	case semaphore <- struct{}{}:
 	case <-ctx.Done():
@@ -270,6 +281,7 @@ func (g *Group) startLogin(ctx context.Context, s *source, args []string, semaph
 	}
 	release := sync.OnceFunc(func() { <-semaphore })
 	defer release()
+
 	shell, err := startProcess(args, nil)
 	if err != nil {
 		return nil, err
@@ -305,6 +317,7 @@ func (g *Group) addHost(h *Host, count int, onUp func()) (err error) {
 	} else if err != nil {
 		return err
 	}
+
 	g.pool.Add(h)
 	onUp()
 	<-h.conn.ctx.Done()
@@ -318,6 +331,7 @@ func (g *Group) prepare(h *Host) (err error) {
 	if h.job != nil {
 		p.Env = append([]string{"SLURM_OVERLAP=1"}, p.Env...)
 	}
+
 	if p.Sharing != pool.NotShared {
 		if h.IsShared, err = h.sharesDir(h.conn.ctx, p.WorkDir, p.Sharing == pool.Shared); err != nil {
 			return err
@@ -333,6 +347,7 @@ func (g *Group) prepare(h *Host) (err error) {
 			g.pool.Notice(fmt.Sprintf("%s does not share the directory %s, so files are copied; name result files with --return", h.Name, p.WorkDir))
 		})
 	}
+
 	return h.setUp(h.conn.ctx, p.Setup, p.Files)
 }
 
@@ -348,8 +363,10 @@ type State struct {
 
 func (g *Group) State() (state State) {
 	const maxListed = 3
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	var reasons []string
 	canExpectHost := false
 	for _, s := range g.sources {
@@ -366,6 +383,7 @@ func (g *Group) State() (state State) {
 			reasons = append(reasons, s.name+": "+s.reason)
 		}
 	}
+
 	state.Reason = strings.Join(reasons[:min(len(reasons), maxListed)], "; ")
 	if len(reasons) > maxListed {
 		state.Reason += fmt.Sprintf("; and %d more", len(reasons)-maxListed)

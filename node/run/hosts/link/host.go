@@ -73,11 +73,13 @@ func connect(ctx context.Context, shell transport, version string, onStep func(i
 		}
 		return nil, explainLogin(shell, err)
 	}
+
 	info.CPUs = min(max(info.CPUs, 1), maxCPUs)
 	h := &Host{info: info, shell: shell, conn: newPipeConn(ctx, b.out, shell), stopped: make(chan struct{})}
 	if info.TimeLeft > 0 {
 		h.Deadline = time.Now().Add(info.TimeLeft)
 	}
+
 	client := &http.Transport{
 		Protocols: unencryptedHTTP2(), DisableCompression: true, HTTP2: &http.HTTP2Config{MaxReadFrameSize: maxFrameBytes, MaxReceiveBufferPerStream: 2 * streamWindow},
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return h.conn, nil },
@@ -90,6 +92,7 @@ func connect(ctx context.Context, shell transport, version string, onStep func(i
 	if err != nil {
 		return nil, h.closeAndWait(err)
 	}
+
 	context.AfterFunc(h.conn.ctx, func() { _ = h.client.Close() }) // ends the requests
 	return h, nil
 }

@@ -59,12 +59,14 @@ func serveStdio(version, marker, cacheDir, tempDir string) {
 	// a session leader, which already has its own group.
 	_ = syscall.Setpgid(0, 0)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+
 	endSignals := []os.Signal{syscall.SIGHUP}
 	if !isSlurmStep() { // in a Slurm step, drain handles SIGTERM
 		endSignals = append(endSignals, syscall.SIGTERM)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), endSignals...)
 	defer stop()
+
 	switch {
 	case tempDir == "":
 		go pruneCache(cacheDir)
@@ -73,6 +75,7 @@ func serveStdio(version, marker, cacheDir, tempDir string) {
 	default:
 		defer os.RemoveAll(tempDir)
 	}
+
 	host := describeHost(ctx, version)
 	step := watchStep(ctx, host.TimeLeft)
 	info, _ := json.Marshal(host) // the type is encodable
@@ -128,21 +131,25 @@ func serve(conn *pipeConn, step *slurmStep) {
 	if step != nil {
 		defer context.AfterFunc(step.terminated, s.drain)()
 	}
+
 	httpServer := &http.Server{
 		Handler: s, Protocols: unencryptedHTTP2(), ErrorLog: log.New(io.Discard, "", 0), // the near end reports a broken link
 		BaseContext: func(net.Listener) context.Context { return conn.ctx },
 		HTTP2:       &http.HTTP2Config{MaxConcurrentStreams: 1 << 20, MaxReadFrameSize: maxFrameBytes, MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connWindow},
 	}
 	_ = httpServer.Serve(&connListener{conn: conn}) // returns when conn ends
+
 	s.mu.Lock()
 	s.isClosed = true
 	s.mu.Unlock()
+
 	// If the link ended during a suspension, end the programs without resuming them. They were stopped for an unknown
 	// time, so another attempt of their jobs may be running.
 	if conn.isTimeoutDisabled.Load() {
 		s.executor.Close()
 	}
 	s.executor.Resume()
+
 	finished := make(chan struct{})
 	go func() {
 		s.requests.Wait()
@@ -153,6 +160,7 @@ func serve(conn *pipeConn, step *slurmStep) {
 	case <-time.After(exitTimeout - time.Second): // a handler is blocked on a pipe that nobody reads
 	}
 	s.executor.Close()
+
 	if s.setup.Cleanup && s.setup.Dir != "" {
 		removeFiles(s.setup.Dir, s.files)
 	}

@@ -138,10 +138,12 @@ func (s *server) openStdin(j *serverJob, body io.Reader) (*os.File, error) {
 	case !j.HasStdin:
 		return os.Open(os.DevNull)
 	}
+
 	f, err := os.CreateTemp(s.dir, "stdin-")
 	if err != nil {
 		return nil, err
 	}
+
 	if err = os.Remove(f.Name()); err == nil {
 		_, err = io.Copy(f, body)
 	}
@@ -162,12 +164,14 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 	if path == "" {
 		return outcome{Failure: fmt.Sprintf("%v: %s is not installed, or not on the PATH", command.ErrStart, j.Path), Exit: exec.Exit{Code: 127}}, nil
 	}
+
 	for _, name := range j.Require {
 		if _, err := os.Stat(name); err != nil {
 			reason := fmt.Sprintf("%v: %s: %v; absolute paths are not sent, so copy the file to the host or use a relative path", command.ErrStart, name, errors.Unwrap(err))
 			return outcome{Failure: reason, Exit: exec.Exit{Code: 127}}, nil
 		}
 	}
+
 	out.send(frameStart, nil)
 	env := slices.DeleteFunc(slices.Clone(s.env), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
@@ -182,6 +186,7 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		Timeout: j.Timeout, MaxOutput: math.MaxInt64,
 	})
 	r.Close() // the output was streamed
+
 	o := outcome{Exit: r.Exit}
 	o.Killed = o.Killed[:min(len(o.Killed), maxNames)]
 	o.KilledInGroup = o.KilledInGroup[:min(len(o.KilledInGroup), maxNames)]
@@ -189,6 +194,7 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 		fmt.Fprintln(os.Stderr, err)
 		s.conn.close(err)
 	}
+
 	if f, ok := errors.AsType[*exec.Failure](err); ok {
 		o.Failure, err = f.Reason, nil
 		isSignaled := r.Signal != 0 || r.Code > 128
@@ -196,6 +202,7 @@ func (s *server) execute(ctx context.Context, j *serverJob, out *responseWriter)
 			_ = ctxtime.Sleep(ctx, shutdownDelay) // ctx is checked below
 		}
 	}
+
 	if s.step != nil { // under Slurm: delay the result, which must not count if the job step is ending
 		s.step.delayResult(ctx, r.Duration, o.Failure != "")
 	}
@@ -210,12 +217,14 @@ func (s *server) findProgram(dir, name string) string {
 	if strings.Contains(name, "/") {
 		return resolveIn(dir, name)
 	}
+
 	search := "/usr/local/bin:/usr/bin:/bin"
 	for _, v := range s.env {
 		if value, ok := strings.CutPrefix(v, "PATH="); ok {
 			search = value
 		}
 	}
+
 	for _, element := range filepath.SplitList(search) {
 		path := resolveIn(dir, filepath.Join(element, name))
 		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
@@ -230,6 +239,7 @@ func (s *server) notePreexistingFiles(j *serverJob) {
 	if !j.Cleanup || j.private != nil || len(j.Return) == 0 {
 		return
 	}
+
 	j.preexisting, j.nearEndFiles = map[string]disk.Stamp{}, map[string]bool{}
 	for _, p := range j.Return {
 		base := resolveIn(j.dir, p.Base)
@@ -238,11 +248,13 @@ func (s *server) notePreexistingFiles(j *serverJob) {
 			j.preexisting[path] = stampOf(path)
 		}
 	}
+
 	for _, e := range s.files {
 		if path, err := filepath.Abs(resolveIn(s.setup.Dir, e.name)); err == nil && e.isNearEndFile {
 			j.nearEndFiles[path] = true
 		}
 	}
+
 	for _, e := range j.inputs {
 		path := resolveIn(j.dir, e.name)
 		delete(j.preexisting, path)
@@ -255,6 +267,7 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 	if o.Failure != "" && !j.ReturnsOnFailure {
 		return nil
 	}
+
 	isReturned := map[string]bool{}
 	var emptyDirs []string
 	for _, p := range j.Return {
@@ -279,6 +292,7 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 				files = append(files, File{Source: filepath.Join(base, name), Name: name})
 			}
 		}
+
 		if !isMatched && o.Failure == "" {
 			o.Failure = p.UnmatchedText()
 			if hasSetupFile {
@@ -286,6 +300,7 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 			}
 		}
 	}
+
 	if j.private != nil {
 		o.Changed = slices.DeleteFunc(j.private.changed(), func(name string) bool { return isReturned[name] })
 		if len(files) == 0 { // nothing is returned, so removing an input may be all that the program did
@@ -293,6 +308,7 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 		}
 		o.Changed = o.Changed[:min(len(o.Changed), maxNames)]
 	}
+
 	for _, f := range files {
 		if err := unix.Access(f.Source, unix.R_OK); err != nil {
 			o.Failure = cmp.Or(o.Failure, fmt.Sprintf("return %s: %v", f.Name, err))
@@ -302,6 +318,7 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 	if o.Failure != "" && !j.ReturnsOnFailure {
 		return nil
 	}
+
 	if o.Failure == "" && !j.ReturnsInPlace {
 		j.emptyDirs = j.withoutSentDirs(emptyDirs)
 	}
@@ -327,6 +344,7 @@ func (j *serverJob) sendResults(w io.Writer, files []File) error {
 	j.inputs = slices.DeleteFunc(j.inputs, func(e entry) bool {
 		return j.Cleanup && slices.ContainsFunc(files, func(f File) bool { return f.Source == resolveIn(j.dir, e.name) })
 	})
+
 	archive := tar.NewWriter(w)
 	for _, f := range files {
 		if err := writeEntry(archive, f.Source, f.Name, j.Cleanup && !j.nearEndFiles[f.Source] && j.preexisting[f.Source] != stampOf(f.Source)); err != nil {
@@ -338,5 +356,6 @@ func (j *serverJob) sendResults(w io.Writer, files []File) error {
 			return err
 		}
 	}
+
 	return archive.Close()
 }

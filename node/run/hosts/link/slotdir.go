@@ -48,6 +48,7 @@ func (d *slotDir) prepare(dirs []string, staging string, inputs []entry) error {
 	if d.Path() == "" {
 		d.Use(d.workDir())
 	}
+
 	for _, e := range d.files {
 		if d.IsIntact(e.name, filepath.Join(d.source, storedName(e.name))) {
 			continue
@@ -59,6 +60,7 @@ func (d *slotDir) prepare(dirs []string, staging string, inputs []entry) error {
 			d.Keep(e.name)
 		}
 	}
+
 	d.inputs = map[string]disk.Stamp{}
 	for _, e := range inputs {
 		if _, ok := d.inputs[e.name]; ok {

@@ -78,6 +78,7 @@ func (a *allocator) checkOptions(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
+
 	r := parseRefusal(srun.stderr())
 	switch {
 	case r == nil:
@@ -97,11 +98,13 @@ func (a *allocator) run() (err error) {
 	var sruns sync.WaitGroup
 	defer sruns.Wait()
 	defer cancel()
+
 	for lastDemand := time.Now(); err == nil; {
 		waiting := a.pool.Waiting()
 		if waiting > 0 {
 			lastDemand = time.Now()
 		}
+
 		a.update(func() {
 			pending := slices.DeleteFunc(slices.Clone(a.requests), func(r *request) bool { return !r.isPending })
 			isGivingUp := a.failed.final != nil && len(pending) == len(a.requests)
@@ -125,8 +128,10 @@ func (a *allocator) run() (err error) {
 				}
 				sruns.Go(func() { a.finish(requestCtx, r, a.allocate(requestCtx, r, args)) })
 			}
+
 			a.describe(pending)
 		})
+
 		if ctxtime.Sleep(ctx, demandInterval) != nil {
 			return a.login.reason()
 		}
@@ -152,11 +157,13 @@ func (a *allocator) describe(pending []*request) {
 // allocate runs one srun to its end. It returns an error unless the allocation was used.
 func (a *allocator) allocate(ctx context.Context, r *request, args []string) error {
 	srun := a.login.spawn(args...)
+
 	queued, endQueued := context.WithCancel(ctx)
 	var explainer sync.WaitGroup
 	defer explainer.Wait()
 	defer endQueued()
 	explainer.Go(func() { a.explainPending(queued, r, srun) })
+
 	h, err := connect(ctx, srun, a.cfg.Version, func(bool) {
 		endQueued()
 		a.update(func() { r.reason = "starting in the allocation" })
@@ -166,10 +173,12 @@ func (a *allocator) allocate(ctx context.Context, r *request, args []string) err
 	}
 	defer h.closeAndWait(errClosed) //nolint:errcheck // returns its argument
 	defer a.track(h)()
+
 	h.Name, h.IsAllocation = nodeName(h.info.Hostname), true
 	if _, err := a.cfg.Slots(0, h.info.CPUs, h.info.Memory); err != nil {
 		return &permanentError{fmt.Errorf("%s: %w; -c and --mem in --slurm-args set the size of an allocation", h.Name, err)}
 	}
+
 	wasUsed := false
 	err = a.addSlurmHost(h, a.login, func() {
 		wasUsed = true
@@ -179,6 +188,7 @@ func (a *allocator) allocate(ctx context.Context, r *request, args []string) err
 			a.failed = failedRequests{}
 		})
 	})
+
 	switch {
 	case !wasUsed && IsExternal(err):
 		return &refusal{kind: transientRefusal, reason: err.Error()}
@@ -271,11 +281,13 @@ func (a *allocator) explainPending(ctx context.Context, r *request, srun transpo
 		if reason == "" || ctx.Err() != nil {
 			continue
 		}
+
 		if a.unconfirmedRefusal != nil && unsatisfiableText.MatchString(reason) {
 			a.countFailure(a.unconfirmedRefusal)
 			r.withdraw()
 			return
 		}
+
 		text, isNew := reason, false
 		if id != "" {
 			text = fmt.Sprintf("job %s is pending: %s", id, reason)

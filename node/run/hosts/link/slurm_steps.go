@@ -30,11 +30,13 @@ func (g *Group) provideStepHosts(s *source, login *Host) error {
 	if g.cfg.Slurm.Args != "" {
 		g.pool.Notice("--slurm-args is ignored inside an allocation; add --slurm-new to request new allocations")
 	}
+
 	nodes := g.listNodes(login)
 	var steps []*source
 	for i := range nodes {
 		steps = append(steps, &source{name: fmt.Sprintf("node %d of the allocation", i+1), state: connecting, reason: "starting a step"})
 	}
+
 	g.update(func() {
 		g.sources = append(g.sources, steps...)
 		s.state = ended // the steps provide the hosts
@@ -42,6 +44,7 @@ func (g *Group) provideStepHosts(s *source, login *Host) error {
 	defer g.update(func() {
 		g.sources = slices.DeleteFunc(g.sources, func(s *source) bool { return slices.Contains(steps, s) })
 	})
+
 	var connectLoops sync.WaitGroup
 	for i, step := range steps {
 		connectLoops.Go(func() {
@@ -49,6 +52,7 @@ func (g *Group) provideStepHosts(s *source, login *Host) error {
 		})
 	}
 	connectLoops.Wait()
+
 	if login.IsClosed() {
 		return login.reason()
 	}
@@ -88,6 +92,7 @@ func (g *Group) startStep(s *source, login *Host, node allocatedNode) (*Host, er
 		if err == nil || isPermanent(err) {
 			return h, err
 		}
+
 		r := parseRefusal(srun.stderr())
 		switch {
 		case r == nil:
@@ -98,12 +103,14 @@ func (g *Group) startStep(s *source, login *Host, node allocatedNode) (*Host, er
 		case r.kind != transientRefusal:
 			return nil, r
 		}
+
 		if notice := failed.add(r, time.Now()); notice != "" {
 			g.pool.Notice(s.name + ": " + notice)
 		}
 		if failed.final != nil {
 			return nil, &permanentError{failed.final}
 		}
+
 		if err := ctxtime.Sleep(ctx, time.Until(failed.notBefore)); err != nil {
 			return nil, err
 		}
@@ -139,10 +146,12 @@ var (
 func countNodeGPUs(login *Host) (gpus []int, _ error) {
 	ctx, cancel := context.WithTimeout(login.conn.ctx, time.Minute)
 	defer cancel()
+
 	details, err := login.output(ctx, "/bin/sh", "-c", detailsScript)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, m := range nodeDetails.Compiled().FindAllStringSubmatch(details, maxNodes) {
 		names, err := login.output(ctx, "scontrol", "show", "hostnames", m[1])
 		if err != nil {
@@ -152,6 +161,7 @@ func countNodeGPUs(login *Host) (gpus []int, _ error) {
 			gpus = append(gpus, parseGPUs(m[2]))
 		}
 	}
+
 	if details != "" && gpus == nil {
 		return nil, errors.New("scontrol shows no GRES for the nodes")
 	}

@@ -50,6 +50,7 @@ func ParseSSH(text string, client []string) (Spec, error) {
 	if err != nil {
 		return Spec{}, err
 	}
+
 	target, port := name, ""
 	if m := hostAndPort.FindStringSubmatch(name); m != nil {
 		target, port = m[1], m[2]
@@ -57,6 +58,7 @@ func ParseSSH(text string, client []string) (Spec, error) {
 	if !strings.Contains(target, "://") {
 		target = strings.NewReplacer("[", "", "]", "").Replace(target)
 	}
+
 	host := target[strings.LastIndexByte(target, '@')+1:]
 	n, _ := strconv.ParseUint(port, 10, 32)
 	isPortValid := n >= 1 && n <= 65535
@@ -70,17 +72,20 @@ func ParseSSH(text string, client []string) (Spec, error) {
 	}):
 		return Spec{}, fmt.Errorf("invalid host %q; give names separated by commas, as in h1,4/ann@h2", text)
 	}
+
 	// ServerAliveInterval ends a login whose network fails before the link has its own keepalives.
 	args := []string{"-T", "-o", "ServerAliveInterval=10"}
 	if port != "" {
 		args = append(args, "-p", port)
 	}
 	args = append(args, "--", target, "sh")
+
 	s := Spec{Name: name, Count: count}
 	if client == nil {
 		client = []string{"ssh"}
 		s.configCommand = slices.Concat(client, []string{"-G"}, args)
 	}
+
 	if !hasTerminal() {
 		s.Command = slices.Concat(withDefaultTimeout(client, 10), args)
 		return s, nil

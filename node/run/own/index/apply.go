@@ -29,11 +29,13 @@ func apply(j *store.IndexedJob, r *journal.Record) bool {
 		j.Job, _ = j.Job.Purge(r.Time)
 		return true
 	}
+
 	if j.Job.Kind == "" {
 		*j = newJob(r)
 	}
 	src := nextSource(j.Task.Source, r)
 	j.Task.Source = src
+
 	switch r.State {
 	case journal.Claimed:
 		reopen(j)
@@ -58,6 +60,7 @@ func apply(j *store.IndexedJob, r *journal.Record) bool {
 	case journal.Cancelled:
 		cancel(j, r.Time)
 	}
+
 	if j.Job.Ended() {
 		j.Task.Phase = jobs.Over
 	}
@@ -68,6 +71,7 @@ func apply(j *store.IndexedJob, r *journal.Record) bool {
 func changesJob(j *store.IndexedJob, r *journal.Record) bool {
 	src := j.Task.Source
 	isOwnSegment := src != nil && src.Segment == r.Source.Name
+
 	switch {
 	case j.Job.Purged, r.State == journal.Released, r.State == journal.Queued, r.State == journal.Forgotten:
 		return false
@@ -179,6 +183,7 @@ func cancel(j *store.IndexedJob, at time.Time) (isChanged bool) {
 // endAttempt records the attempt of r. A second record of an attempt replaces the first.
 func endAttempt(j *store.IndexedJob, r *journal.Record) {
 	requeue(j)
+
 	t, try := &j.Task, r.Attempt
 	t.Attempt = max(t.Attempt, 1)
 	if try.At.IsZero() && r.State != journal.Done { // the job has failed without an attempt
@@ -186,9 +191,11 @@ func endAttempt(j *store.IndexedJob, r *journal.Record) {
 	} else {
 		t.Source.Log = extentOf(r.Log)
 	}
+
 	try.Secs = math.Round(try.Secs*1e6) / 1e6 // as in a worker's report
 	try.Worker = cmp.Or(try.Worker, workerOf(r.Source.Invocation))
 	try.Error = strings.ToValidUTF8(try.Error[:min(len(try.Error), jobs.MaxErrBytes)], "")
+
 	tries := t.Tries
 	if n := len(tries); n > 0 && tries[n-1].At.Equal(try.At) {
 		tries = tries[:n-1]

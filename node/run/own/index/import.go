@@ -20,6 +20,7 @@ func (x *Index) list() ([]*journal.Segment, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	x.cfg.Journals.setSegments(listed)
 	for _, now := range listed {
 		s := x.segments[now.Name]
@@ -27,6 +28,7 @@ func (x *Index) list() ([]*journal.Segment, error) {
 			s = new(segment)
 			x.segments[now.Name] = s
 		}
+
 		if s.Segment != nil && s.Scope == now.Scope {
 			continue
 		}
@@ -43,6 +45,7 @@ func (x *Index) list() ([]*journal.Segment, error) {
 func (x *Index) importSegments(ctx context.Context, listed []*journal.Segment) (hasMoved bool, _ error) {
 	p := newPipeline(x.cfg.Store.TaskTable)
 	defer p.writing.Wait()
+
 	changed := map[*segment]phase{}
 	var errs []error // an unreadable segment does not hide the others
 	for _, now := range listed {
@@ -61,12 +64,14 @@ func (x *Index) importSegments(ctx context.Context, listed []*journal.Segment) (
 			changed[s] = reached
 		}
 	}
+
 	if err := p.flush(ctx); err != nil {
 		return false, err
 	}
 	if err := x.purge(ctx, p.purged); err != nil {
 		return false, err
 	}
+
 	for s, reached := range changed {
 		if err := x.enterPhase(ctx, s, reached); err != nil {
 			return false, err
@@ -76,6 +81,7 @@ func (x *Index) importSegments(ctx context.Context, listed []*journal.Segment) (
 	if err := p.flush(ctx); err != nil {
 		return false, err
 	}
+
 	return hasMoved, errors.Join(append(errs, x.deleteMissingSegments(ctx, listed))...)
 }
 
@@ -87,6 +93,7 @@ func (s *segment) read(ctx context.Context, p *pipeline) (phase, error) {
 	if s.Phase == closed || s.Phase == remote {
 		return s.Phase, nil
 	}
+
 	if s.Invocation == nil {
 		if err := s.ReadInvocation(); err != nil {
 			return s.Phase, fmt.Errorf("read the journal in %s: %w", s.Dir, err)
@@ -99,6 +106,7 @@ func (s *segment) read(ctx context.Context, p *pipeline) (phase, error) {
 	case inv.Node != "":
 		return remote, nil
 	}
+
 	s.Run, s.IsImported = inv.Tag, inv.IsImported
 	// Check for liveness before reading. If the invocation is dead now, the read below sees all of its records.
 	isLive := !inv.IsImported && s.IsLive()
@@ -118,6 +126,7 @@ func (s *segment) read(ctx context.Context, p *pipeline) (phase, error) {
 			return s.Phase, err
 		}
 	}
+
 	switch {
 	case isLive:
 		return live, s.checkMoved()
@@ -156,15 +165,18 @@ func (x *Index) enterPhase(ctx context.Context, s *segment, reached phase) error
 	if reached == live || reached == remote {
 		return nil
 	}
+
 	s.running, s.Progress = nil, journal.Progress{}
 	if wasLive && s.runningOffset > 0 { // heartbeats were sent, so send a last one that reports the end
 		if err := x.sendHeartbeat(ctx, s); err != nil {
 			return err
 		}
 	}
+
 	if s.IsImported && reached == stopped { // an earlier release may be running the jobs
 		return nil
 	}
+
 	open, err := x.cfg.Store.TaskTable.OpenJobsOf(ctx, s.Run, s.source(s.Name))
 	if err == nil && len(open) > 0 {
 		at := s.lastWrite()
@@ -175,6 +187,7 @@ func (x *Index) enterPhase(ctx context.Context, s *segment, reached phase) error
 			return requeue(j)
 		}})
 	}
+
 	if err == nil && s.HasPurges {
 		_, err = x.purgeSegment(s, nil)
 	}
@@ -186,11 +199,13 @@ func (x *Index) deleteMissingSegments(ctx context.Context, listed []*journal.Seg
 	if len(listed) == len(x.segments) {
 		return nil
 	}
+
 	cursors := map[string][]byte{}
 	for name, s := range x.segments {
 		if x.cfg.Journals.find(name) != nil {
 			continue
 		}
+
 		// isReplaced is set if the segment was converted from an earlier release, and another such segment has the same run.
 		isReplaced := s.IsImported && slices.ContainsFunc(listed, func(other *journal.Segment) bool {
 			return x.segments[other.Name].IsImported && x.segments[other.Name].Run == s.Run
@@ -200,6 +215,7 @@ func (x *Index) deleteMissingSegments(ctx context.Context, listed []*journal.Seg
 				return err
 			}
 		}
+
 		if s.Phase == live && s.runningOffset > 0 {
 			s.Phase = closed
 			if err := x.sendHeartbeat(ctx, s); err != nil {
@@ -208,6 +224,7 @@ func (x *Index) deleteMissingSegments(ctx context.Context, listed []*journal.Seg
 		}
 		cursors[name] = nil
 	}
+
 	for name := range cursors {
 		delete(x.segments, name)
 	}

@@ -169,9 +169,11 @@ func (x *Index) catchUp(ctx context.Context) {
 		return
 	}
 	defer x.unlock()
+
 	if x.lastImport >= wanted {
 		return
 	}
+
 	number := x.imports.Add(1)
 	notice := time.AfterFunc(noticeAfter, func() { x.cfg.Notice("updating the list of jobs from the journals of your runs") })
 	defer notice.Stop()
@@ -180,6 +182,7 @@ func (x *Index) catchUp(ctx context.Context) {
 		x.lastImport, x.lastError = number, ""
 		return
 	}
+
 	x.segments = nil // the cursors in memory may be ahead of the stored jobs, so the next import reloads them
 	isStopping := ctx.Err() != nil || jobs.CodeOf(err) == jobs.CodeStopping
 	if !isStopping && err.Error() != x.lastError {
@@ -209,10 +212,12 @@ func (x *Index) load(ctx context.Context) error {
 	if x.segments != nil {
 		return nil
 	}
+
 	cursors, err := x.cfg.Store.TaskTable.IndexCursors(ctx)
 	if err != nil {
 		return err
 	}
+
 	segments := make(map[string]*segment, len(cursors))
 	for name, text := range cursors {
 		s := new(segment)
@@ -221,6 +226,7 @@ func (x *Index) load(ctx context.Context) error {
 		}
 		segments[name] = s
 	}
+
 	x.segments = segments
 	return x.WritePause(ctx) // an earlier release or a crash may have left the pause file out of date
 }
@@ -249,6 +255,7 @@ func (x *Index) sendHeartbeat(ctx context.Context, s *segment) error {
 			return err
 		}
 	}
+
 	inv, p := s.Invocation, &s.Progress
 	v := jobs.Invocation{
 		InvocationKey: jobs.InvocationKey{Run: s.Run, ID: s.Name},
@@ -262,6 +269,7 @@ func (x *Index) sendHeartbeat(ctx context.Context, s *segment) error {
 	for _, j := range s.running {
 		v.Running = append(v.Running, jobs.StartedJob{ID: j.ID, For: max(time.Since(j.Task.Since), 0), Host: j.Task.Source.Host, Slot: j.Task.Source.Slot})
 	}
+
 	_, _, err := x.cfg.Runs.Heartbeat(ctx, v)
 	if jobs.CodeOf(err) == jobs.CodeLimited { // a limit refused the heartbeat; the run is still shown, from its jobs alone
 		return nil

@@ -34,6 +34,7 @@ func (x *Index) relayLogs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	watches, requested := map[jobs.ID]*watch{}, map[string][]jobs.ID{}
 	for _, id := range ids {
 		t := tasks[id]
@@ -44,6 +45,7 @@ func (x *Index) relayLogs(ctx context.Context) error {
 		if s == nil {
 			continue
 		}
+
 		w := x.logs.watches[id]
 		if w == nil {
 			w = &watch{segment: s.Name}
@@ -53,11 +55,13 @@ func (x *Index) relayLogs(ctx context.Context) error {
 		if w.hasEnded && t.Phase == jobs.Over {
 			s.RemoveLiveLog(id)
 		}
+
 		watches[id] = w
 		if t.Phase != jobs.Over && s.Scope != "" {
 			requested[s.Scope] = append(requested[s.Scope], id)
 		}
 	}
+
 	return x.setWatches(watches, requested)
 }
 
@@ -68,6 +72,7 @@ func (x *Index) relayLog(s *journal.Segment, id jobs.ID, t *jobs.Task, w *watch)
 	if err != nil { // the node reports a missing log to its reader
 		return
 	}
+
 	isNew := w.segment != s.Name || w.sequence != l.Sequence
 	isRunning := t.Phase == jobs.Leased && t.Attempt == w.attempt
 	switch {
@@ -78,6 +83,7 @@ func (x *Index) relayLog(s *journal.Segment, id jobs.ID, t *jobs.Task, w *watch)
 	case !isRunning && !l.HasEnded: // the attempt was interrupted
 		return
 	}
+
 	w.hasEnded = l.HasEnded
 	x.cfg.Logs.RelayLog(id, w.attempt, &api.LogUpload{Sequence: l.Sequence, Stdout: chunkOf(l.Stdout), Stderr: chunkOf(l.Stderr), Ended: l.HasEnded})
 }

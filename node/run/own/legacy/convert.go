@@ -51,9 +51,11 @@ func (c *converter) convert(ctx context.Context, runs []*oldRun, key string) (ma
 			keys[r.first.Key] = true
 		}
 	}
+
 	if err := c.db.scan(ctx, wanted); err != nil {
 		return nil, err
 	}
+
 	for _, r := range runs {
 		if err := c.convertRun(ctx, r); err != nil {
 			return nil, err
@@ -76,6 +78,7 @@ func (c *converter) convertRun(ctx context.Context, r *oldRun) error {
 			scope = journal.KeyScope(r.tagHash())
 		}
 	}
+
 	for i, d := range r.pendingSegments(stored) {
 		// The last argument depends only on the old files, so an import that is repeated after a crash does not publish
 		// the segment twice.
@@ -93,6 +96,7 @@ func (c *converter) convertKey(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
+
 	d := &pendingSegment{events: []journal.EventType{journal.EventFinished}}
 	for _, j := range c.db.jobs[keyHash(key)] {
 		if j.rank == jobs.Completed && known.Result(j.id) == nil {
@@ -100,6 +104,7 @@ func (c *converter) convertKey(ctx context.Context, key string) error {
 			d.records = append(d.records, importedRecord(journal.Hash(j.id[len(j.id)-len(journal.Hash{}):]), j))
 		}
 	}
+
 	if len(d.records) == 0 {
 		return nil
 	}
@@ -113,6 +118,7 @@ func (c *converter) write(ctx context.Context, scope string, d *pendingSegment, 
 		return err
 	}
 	defer w.Close()
+
 	for batch := range slices.Chunk(d.records, client.MaxOwnBatch) {
 		var stored []*storedJob
 		for _, r := range batch {
@@ -124,6 +130,7 @@ func (c *converter) write(ctx context.Context, scope string, d *pendingSegment, 
 		if err != nil {
 			return err
 		}
+
 		records := make([]journal.Record, len(batch))
 		for i, r := range batch {
 			if blob, ok := blobs[r.ID]; ok {
@@ -135,6 +142,7 @@ func (c *converter) write(ctx context.Context, scope string, d *pendingSegment, 
 			return err
 		}
 	}
+
 	for _, t := range d.events {
 		if err := w.AppendEvent(journal.Event{Type: t}); err != nil {
 			return err

@@ -130,6 +130,7 @@ func (db *database) copyOutputs(ctx context.Context, w *journal.Writer, batch []
 	if err != nil {
 		return nil, err
 	}
+
 	blobs := map[jobs.ID]journal.Blob{}
 	for _, j := range batch {
 		var blob journal.Blob
@@ -153,14 +154,17 @@ func (db *database) readSmallOutputs(ctx context.Context, batch []*storedJob) (m
 	if len(batch) == 0 {
 		return nil, nil
 	}
+
 	query := api.EndedQuery{Run: batch[0].tag, MaxOutputBytes: journal.MaxSmallOutput}
 	for _, j := range batch {
 		query.IDs = append(query.IDs, j.id.String())
 	}
+
 	page, err := db.client.Ended(ctx, query)
 	if err != nil && !errors.Is(err, client.ErrOldNode) {
 		return nil, err
 	}
+
 	outputs := map[jobs.ID][]byte{}
 	for _, j := range page.Jobs {
 		outputs[j.ID] = j.Output
@@ -182,6 +186,7 @@ func (db *database) copyOutput(ctx context.Context, w *journal.Writer, j *stored
 		}
 		return w.StoreBytes(buf.Bytes())
 	}
+
 	f, err := os.Open(private.BlobPath(db.state, j.output.Sum.String()))
 	if errors.Is(err, os.ErrNotExist) {
 		return journal.Blob{}, nil
@@ -190,6 +195,7 @@ func (db *database) copyOutput(ctx context.Context, w *journal.Writer, j *stored
 		return journal.Blob{}, err
 	}
 	defer f.Close()
+
 	h := sha512.New()
 	if _, err := io.Copy(h, f); err != nil || jobs.Value(h.Sum(nil)) != j.output.Sum {
 		return journal.Blob{}, err
@@ -217,6 +223,7 @@ func PurgeHistory(ctx context.Context, state string, c *client.Client) error {
 	if len(listNameFiles(state)) > 0 {
 		return errors.New("a run of an earlier release is active; wait for it")
 	}
+
 	idsByHash := map[string][]string{}
 	err := eachRunJob(ctx, c, func(v jobs.View) {
 		hash := tagHash(v.Task.Tags.Run)
@@ -225,6 +232,7 @@ func PurgeHistory(ctx context.Context, state string, c *client.Client) error {
 	if err != nil {
 		return err
 	}
+
 	// List the segments after the jobs, so that the list includes every run that has started meanwhile.
 	segments, err := journal.Segments(state)
 	if err != nil {
@@ -238,12 +246,14 @@ func PurgeHistory(ctx context.Context, state string, c *client.Client) error {
 			delete(idsByHash, tagHash(s.Invocation.Tag))
 		}
 	}
+
 	all := slices.Concat(slices.Collect(maps.Values(idsByHash))...)
 	for ids := range slices.Chunk(all, maxActionIDs) {
 		if _, err := c.Act(ctx, api.ActionRequest{Do: "purge", IDs: ids}, nil); err != nil {
 			return err
 		}
 	}
+
 	_ = os.Remove(filepath.Join(state, tagsName)) // if this fails, a later run with --key merely finds nothing to import
 	return nil
 }

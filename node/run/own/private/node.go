@@ -173,6 +173,7 @@ func (n *Node) tryConnect(isOverdue bool) (_ net.Conn, poll time.Duration, _ err
 	if err := n.closing.Err(); err != nil || n.isSuspended {
 		return nil, 0, err
 	}
+
 	if err := n.prepare(); err != nil {
 		return nil, 0, err
 	}
@@ -183,10 +184,12 @@ func (n *Node) tryConnect(isOverdue bool) (_ net.Conn, poll time.Duration, _ err
 		}
 		return nil, ownerPoll, err
 	}
+
 	if !n.hasStarted {
 		n.hasStarted = true
 		n.background.Go(n.watchResponses)
 	}
+
 	conn, err := net.Dial("unix", n.socket)
 	if err != nil && n.hostedNode == nil {
 		if err := n.host(); errors.Is(err, node.ErrInUse) {
@@ -199,6 +202,7 @@ func (n *Node) tryConnect(isOverdue bool) (_ net.Conn, poll time.Duration, _ err
 		}
 		conn, err = net.Dial("unix", n.socket)
 	}
+
 	if err != nil {
 		select {
 		case <-n.hostedNode.ended:
@@ -217,6 +221,7 @@ func (n *Node) prepare() (err error) {
 	if n.owner.hasRecord() {
 		return nil
 	}
+
 	if err := journal.CheckFormat(n.cfg.Dir); err != nil {
 		return err
 	}
@@ -225,6 +230,7 @@ func (n *Node) prepare() (err error) {
 			return err
 		}
 	}
+
 	if n.socket == "" {
 		n.owner.isLocal = disk.IsLocal(n.cfg.Dir)
 		n.socket, err = socketPath(n.cfg.Dir, n.owner.isLocal)
@@ -238,14 +244,17 @@ func (n *Node) host() error {
 	cfg.Name, cfg.DataDir, cfg.Listen, cfg.Inbox = "own", filepath.Join(n.cfg.Dir, dataName), "unix:"+n.socket, Inbox(n.cfg.Dir)
 	cfg.Workers, cfg.CacheEntries, cfg.AuditRate = 0, 0, 0
 	cfg.Limits.InputBytes = n.cfg.MaxOutput
+
 	hadChanges := HasReleaseChanges(n.cfg.Dir)
 	started, err := node.New(cfg, node.Parts{Log: n.cfg.Log, Owner: n.owner, LocalRuns: &node.LocalRuns{Dir: n.cfg.Dir, Notice: n.cfg.Notice}})
 	if err != nil {
 		n.owner.unlock()
 		return err
 	}
+
 	markOpened(n.cfg.Dir, hadChanges)
 	started.Shrink(n.expireBudget) // a private node usually exits long before its periodic cleanup would run
+
 	ctx, stop := context.WithCancel(context.Background())
 	h := &hostedNode{stop: stop, ended: make(chan struct{})}
 	go func() { // Suspend waits for h.ended
@@ -263,6 +272,7 @@ func (n *Node) describeHost() string {
 	if pid == 0 {
 		return "another process"
 	}
+
 	r := n.owner.self
 	r.pid = pid
 	listOtherRecords, _, _ := n.owner.listOtherRecords() // a process of an earlier release has no record
@@ -271,6 +281,7 @@ func (n *Node) describeHost() string {
 	} else if !isAlive(pid) {
 		r.host = "another host"
 	}
+
 	if n.owner.self.sharesPIDs(r) && isStopped(pid) {
 		return fmt.Sprintf("%s (stopped; continue it with fg or 'kill -CONT %d')", r, pid)
 	}
