@@ -178,6 +178,7 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 	if !ok {
 		return nil, fmt.Errorf("%s: not a signing key", CAKeyFile)
 	}
+
 	dirs, err := nodeFolders(dir)
 	if err != nil {
 		return nil, err
@@ -187,6 +188,7 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 		return nil, err
 	}
 	defer unlock()
+
 	var renewed []string
 	for _, folder := range dirs {
 		name := filepath.Base(folder)
@@ -194,6 +196,7 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 		if len(nodes) > 0 && i < 0 {
 			continue
 		}
+
 		n := Host{Node: name}
 		if i >= 0 {
 			n = nodes[i]
@@ -201,6 +204,7 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 		if n.Hosts, err = renewedHosts(filepath.Join(folder, CertFile), n.Hosts); err != nil {
 			return renewed, err
 		}
+
 		certPEM, key, err := nodeCert(n, chain[0], caKey, ttl, now)
 		if err != nil {
 			return renewed, err
@@ -210,6 +214,7 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 				certPEM = append(certPEM, certificatePEM(c.Raw)...)
 			}
 		}
+
 		// A node that reloads between the two writes sees a mismatched pair, and keeps its old pair until the
 		// next reload.
 		if err := errors.Join(durable.WriteFileForOwner(filepath.Join(folder, KeyFile), key), durable.WriteFileForOwner(filepath.Join(folder, CertFile), certPEM)); err != nil {
@@ -217,6 +222,7 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 		}
 		renewed = append(renewed, folder)
 	}
+
 	for _, n := range nodes {
 		if !slices.Contains(renewed, filepath.Join(dir, n.Node)) {
 			return renewed, fmt.Errorf("%s has no node %s", dir, n.Node)
@@ -230,6 +236,7 @@ func renewedHosts(file string, given []string) ([]string, error) {
 	if slices.ContainsFunc(given, func(host string) bool { return net.ParseIP(host) == nil }) {
 		return given, nil
 	}
+
 	old, err := readFirstCert(file)
 	switch {
 	case err != nil && len(given) == 0:
@@ -239,6 +246,7 @@ func renewedHosts(file string, given []string) ([]string, error) {
 	case len(given) > 0:
 		return slices.Concat(given, old.DNSNames), nil
 	}
+
 	hosts := old.DNSNames
 	for _, ip := range old.IPAddresses {
 		hosts = append(hosts, ip.String())

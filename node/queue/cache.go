@@ -129,9 +129,11 @@ func (c *cache) addChainLength(w resultKey) {
 	if w.iterations < minPrefix {
 		return
 	}
+
 	ends := c.ends[w.chainKey]
 	i, _ := slices.BinarySearch(ends, w.iterations)
 	ends = slices.Insert(ends, i, w.iterations)
+
 	if len(ends) > maxPrefixes {
 		// The last result is never removed, because it is the furthest.
 		least := 1
@@ -142,6 +144,7 @@ func (c *cache) addChainLength(w resultKey) {
 		}
 		ends = slices.Delete(ends, least, least+1)
 	}
+
 	c.ends[w.chainKey] = ends
 }
 
@@ -162,8 +165,10 @@ func (c *cache) put(j jobs.Job) {
 	if c.max == 0 || j.Iterations == 1 || j.Purged || j.Rank != jobs.Completed {
 		return
 	}
+
 	w := resultKey{c.chainOf(j), j.Iterations}
 	entry := cacheEntry{key: w, value: j.Result, createdAt: j.CreatedAt.UnixMicro(), verified: j.Verified, used: true}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.dropped[w]; ok || c.allDropped {
@@ -173,6 +178,7 @@ func (c *cache) put(j jobs.Job) {
 		c.ring[i] = entry // the verifier may have corrected the value
 		return
 	}
+
 	if len(c.ring) < c.max {
 		c.ring = append(c.ring, cacheEntry{})
 		c.next = len(c.ring) - 1
@@ -184,6 +190,7 @@ func (c *cache) put(j jobs.Job) {
 		delete(c.index, old.key)
 		c.removeChainLength(old.key)
 	}
+
 	c.ring[c.next] = entry
 	c.index[w] = int32(c.next)
 	c.addChainLength(w)

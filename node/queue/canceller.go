@@ -29,6 +29,7 @@ func (c *canceller) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack j
 	if err := c.CheckCancel(ctx, ids, purge); err != nil {
 		return nil, err
 	}
+
 	if c.beforeCancel != nil {
 		done, err := c.beforeCancel(ctx, ids, purge)
 		if err != nil {
@@ -36,6 +37,7 @@ func (c *canceller) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack j
 		}
 		defer done()
 	}
+
 	before, attempts := make([]jobs.Job, len(ids)), c.attemptsOf(ids)
 	out, err := c.commit.Update(ctx, ids, ack, func(i int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
 		before[i] = j
@@ -48,11 +50,13 @@ func (c *canceller) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack j
 	if err != nil {
 		return nil, err
 	}
+
 	if purge {
 		for _, j := range before {
 			c.cache.drop(j)
 		}
 	}
+
 	c.confirmCancels(ctx, out, ack)
 	return out, nil
 }
@@ -95,8 +99,10 @@ func (c *canceller) confirmCancels(ctx context.Context, out []jobs.Outcome, ack 
 	if ack == jobs.AckLocal || !c.pair.Paired() {
 		return
 	}
+
 	bounded, stop := context.WithTimeout(ctx, cancelTimeout)
 	defer stop()
+
 	var cancelled []*jobs.Outcome
 	for i := range out {
 		if o := &out[i]; o.Err == nil && o.Job.Rank == jobs.Cancelled && !o.Job.Purged {
@@ -106,6 +112,7 @@ func (c *canceller) confirmCancels(ctx context.Context, out []jobs.Outcome, ack 
 			}
 		}
 	}
+
 	for some := range slices.Chunk(cancelled, maxCompletedIDs) {
 		completed, err := c.completedAtPeer(ctx, some)
 		for _, o := range some {
@@ -154,8 +161,10 @@ func (c *canceller) completedAtPeer(ctx context.Context, outcomes []*jobs.Outcom
 	for i, o := range outcomes {
 		ids[i] = o.Job.ID
 	}
+
 	arg, _ := json.Marshal(ids) // encoding IDs cannot fail
 	body, err := c.pair.Query(ctx, completedTopic, string(arg))
+
 	// A peer of 0.2.0 or older lacks this query, so ask for each job separately.
 	if jobs.CodeOf(err) == jobs.CodeNotFound {
 		for _, id := range ids {
@@ -167,10 +176,12 @@ func (c *canceller) completedAtPeer(ctx context.Context, outcomes []*jobs.Outcom
 		}
 		return completed, nil
 	}
+
 	if err != nil {
 		return nil, err
 	}
 	defer body.Close() //nolint:errcheck // read-only
+
 	if err := json.NewDecoder(body).Decode(&ids); err != nil {
 		return nil, err
 	}

@@ -38,12 +38,15 @@ func (l *leaser) Demand(context.Context) (ec2.Demand, error) {
 	if !known {
 		return ec2.Demand{}, errCounting
 	}
+
 	d := ec2.Demand{Open: open, Arrived: arrived, Quarantined: l.roster.Quarantined()}
 	maps.DeleteFunc(d.Quarantined, func(name, _ string) bool { return !isFleetName(name) })
+
 	var leased int64
 	if p := l.pair.Peer(); p.LoadFresh {
 		leased = p.Load.Leased
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	d.Queued = max(open.Jobs()-leased-int64(l.table.Leased()), 0)
@@ -51,17 +54,20 @@ func (l *leaser) Demand(context.Context) (ec2.Demand, error) {
 	if l.paused {
 		d.Open, d.Queued = new(jobs.Sizes), 0
 	}
+
 	at := map[string]int{} // index in d.Workers, by instance
 	for key, s := range l.workers {
 		if !isFleetWorker(&s.worker) {
 			d.Others = append(d.Others, ec2.Worker{Leases: l.table.LeasesOf(key), Remaining: l.table.LeftOf(key).Float()})
 			continue
 		}
+
 		w := ec2.Worker{
 			Instance: s.worker.Name, Lanes: max(s.worker.Cores, 1) * max(s.worker.Lanes, 1), Rate: s.worker.Rate,
 			Leases: l.table.LeasesOf(key), Remaining: l.table.LeftOf(key).Float(), LeasedAt: s.leasedAt, SeenAt: s.at,
 		}
 		w.Leased = w.Leases > 0 || !w.LeasedAt.IsZero()
+
 		i, isDuplicate := at[w.Instance]
 		if !isDuplicate {
 			at[w.Instance] = len(d.Workers)

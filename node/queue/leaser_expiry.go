@@ -15,9 +15,11 @@ func (l *leaser) step(ctx context.Context, now time.Time) error {
 	open, isStalled := l.store.JobTable.CountsOf(l.node), l.store.JobTable.IsStalled()
 	isBehind := l.pair.Behind() != nil
 	peerLoad := sharedLoad(l.pair)
+
 	l.mu.Lock()
 	// Refill even if no worker asks for jobs here, because the peer may fetch them.
 	l.loader.refillIfLow()
+
 	// Expire no leases now. While the store is stalled, workers cannot renew them here, and while this node is behind,
 	// workers may be renewing them at the peer.
 	if isStalled || isBehind {
@@ -28,11 +30,13 @@ func (l *leaser) step(ctx context.Context, now time.Time) error {
 		}
 		return errors.Join(l.saveRollbacks(ctx), l.verifier.Save(ctx))
 	}
+
 	wasSuspended := !l.lastStep.IsZero() && now.Sub(l.lastStep) > suspensionThreshold
 	if wasSuspended || l.hadOutage {
 		l.table.ExtendAll(now)
 	}
 	l.lastStep, l.hadOutage = now, false
+
 	lost := l.table.Expire(now)
 	l.meter.lost.Add(int64(len(lost)))
 	for _, id := range lost {
@@ -44,6 +48,7 @@ func (l *leaser) step(ctx context.Context, now time.Time) error {
 		l.losses = append(l.losses, loss{l.table.Work(id), l.table.Attempts(id), restarts, l.table.Retries(id), l.table.Blamed(id)})
 	}
 	stalled := l.endStalledLeases(now)
+
 	l.updateCapacityEstimate(open.Remaining, &peerLoad)
 	for key, s := range l.workers {
 		timeout := workerTimeout
@@ -55,6 +60,7 @@ func (l *leaser) step(ctx context.Context, now time.Time) error {
 			l.table.WorkerLeft(key)
 		}
 	}
+
 	l.wakeWorkers(len(lost) + stalled)
 	l.mu.Unlock()
 	return errors.Join(l.saveLosses(ctx), l.saveRollbacks(ctx), l.verifier.Save(ctx))
@@ -98,23 +104,27 @@ func (l *leaser) saveLosses(ctx context.Context) error {
 	if len(l.losses) == 0 {
 		return nil
 	}
+
 	facts := make([]store.Fact, len(l.losses))
 	for i, lost := range l.losses {
 		facts[i] = store.Fact{ID: lost.ID, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
 			if j.Home != l.node || j.V1 != lost.V1 || j.Iterations != lost.Iterations || j.Retries != lost.retries {
 				return j, false
 			}
+
 			j.Attempts = max(j.Attempts, lost.attempts)
 			changed := false
 			if j.Restarts <= lost.restarts {
 				j, changed = j.Advance(lost.Start)
 			}
+
 			if !lost.blamed {
 				return j, changed
 			}
 			return j.Lose(at())
 		}}
 	}
+
 	if _, err := l.store.JobTable.Record(ctx, facts); err != nil {
 		return fmt.Errorf("save lost workers: %w", err)
 	}

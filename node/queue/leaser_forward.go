@@ -35,14 +35,17 @@ func (l *leaser) forward(ctx context.Context, deadline time.Time, w jobs.Worker,
 	if w.Instance == "" || sharedLoad(l.pair).Heads == nil || l.verifier.Quarantined(w) != nil {
 		return nil, nil
 	}
+
 	indexes, err := l.reportsForPeer(ctx, batch)
 	if err != nil || len(indexes) == 0 {
 		return nil, err
 	}
+
 	theirs := make([]jobs.Report, len(indexes))
 	for n, i := range indexes {
 		theirs[n] = batch[i]
 	}
+
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	got, err := l.pair.Forward(ctx, w, theirs)
@@ -50,6 +53,7 @@ func (l *leaser) forward(ctx context.Context, deadline time.Time, w jobs.Worker,
 		l.log.Debug("cannot forward reports to the peer; applying them here", "worker", w.Key(), "err", err)
 		return nil, nil
 	}
+
 	verdicts := map[int]jobs.Verdict{}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -76,6 +80,7 @@ func (l *leaser) reportsForPeer(ctx context.Context, batch []jobs.Report) ([]int
 		}
 	}
 	l.mu.Unlock()
+
 	for _, i := range unknown {
 		j, found, err := l.store.JobTable.Job(ctx, batch[i].ID)
 		if err != nil {

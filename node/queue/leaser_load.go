@@ -18,6 +18,7 @@ func (l *leaser) Load() peersync.Load {
 		storage = wire.StorageFails
 	}
 	isBehind := l.pair.Behind() != nil
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	load := peersync.Load{
@@ -27,14 +28,17 @@ func (l *leaser) Load() peersync.Load {
 	if l.fleetState != nil {
 		load.Fleet = l.fleetState()
 	}
+
 	d := l.loadDetails()
 	load.Unsaved = d.unsaved
 	load.LongestLeft, load.JobRate = d.longestLeft, d.jobRate
 	load.Waiting = max(localCounts.Open-load.Leased, 0)
+
 	// A node that is behind grants no leases, so it reports no workers and no heads. The peer then takes over the jobs.
 	if isBehind {
 		return load
 	}
+
 	load.Heads = new(l.table.Heads())
 	load.WorkerHashes = d.workerHashes
 	for key, s := range l.workers {

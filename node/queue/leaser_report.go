@@ -16,6 +16,7 @@ func (l *leaser) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report)
 	if err := l.checkRungs(batch); err != nil {
 		return nil, err
 	}
+
 	deadline := time.Now().Add(peerTimeout)
 	forwarded, err := l.forward(ctx, deadline, w, batch)
 	if err != nil {
@@ -24,6 +25,7 @@ func (l *leaser) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report)
 	if len(forwarded) == 0 {
 		return l.report(ctx, deadline, w, batch)
 	}
+
 	var rest []jobs.Report
 	for i := range batch {
 		if _, ok := forwarded[i]; !ok {
@@ -34,6 +36,7 @@ func (l *leaser) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report)
 	if err != nil {
 		return nil, err
 	}
+
 	verdicts := make([]jobs.Verdict, len(batch))
 	for i := range batch {
 		if v, ok := forwarded[i]; ok {
@@ -52,6 +55,7 @@ func (l *leaser) report(ctx context.Context, peerDeadline time.Time, w jobs.Work
 	if err := l.checkWorkerLimit(w); err != nil {
 		return nil, err
 	}
+
 	// Even a correct value from a quarantined worker is refused, because it would have to be recomputed.
 	if l.verifier.Quarantined(w) != nil {
 		verdicts := make([]jobs.Verdict, len(batch))
@@ -60,11 +64,13 @@ func (l *leaser) report(ctx context.Context, peerDeadline time.Time, w jobs.Work
 		}
 		return verdicts, nil
 	}
+
 	// For each lease that is unknown here, adopt grants a new lease or returns a verdict.
 	adoptVerdicts, err := l.adopt(ctx, peerDeadline, w, batch)
 	if err != nil {
 		return nil, err
 	}
+
 	r := l.applyReports(w, batch)
 	for i, v := range adoptVerdicts {
 		r.verdicts[i] = v
@@ -72,6 +78,7 @@ func (l *leaser) report(ctx context.Context, peerDeadline time.Time, w jobs.Work
 	if len(r.facts) == 0 {
 		return r.verdicts, nil
 	}
+
 	effects, err := l.store.JobTable.Record(ctx, r.facts)
 	if err != nil {
 		l.mu.Lock()
@@ -83,6 +90,7 @@ func (l *leaser) report(ctx context.Context, peerDeadline time.Time, w jobs.Work
 		}
 		return nil, fmt.Errorf("store the report of worker %s: %w", w.Key(), err)
 	}
+
 	if l.resolveReports(r, effects) {
 		// Before responding, store that a value must be recomputed. After an error, the worker repeats its report.
 		if err := l.verifier.Save(ctx); err != nil {
@@ -166,6 +174,7 @@ func (l *leaser) resolveReports(r *reportBatch, effects []store.Effect) (needsRe
 	}
 	l.mu.Unlock()
 	l.meter.completed.Add(done)
+
 	for n, e := range effects {
 		report := &r.batch[r.indexes[n]]
 		if report.Kind == jobs.ReportValue && e.Found && !e.Changed && report.Of(e.Job) && e.Job.Rank == jobs.Completed && !e.Job.Purged && e.Job.Result != report.Progress.Value {

@@ -27,6 +27,7 @@ type loader struct {
 func (l *loader) committed(changed []jobs.Changed) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	added := 0
 	for i := range changed {
 		j := &changed[i].Job
@@ -39,6 +40,7 @@ func (l *loader) committed(changed []jobs.Changed) {
 		}
 	}
 	l.wakeWorkers(added)
+
 	if open, here := l.store.JobTable.CountsOf(l.node).Open, int64(l.table.Waiting()+l.table.Leased()); !l.window.moreOnDisk && !l.window.isCatchingUp && open > here {
 		// The table should hold all open jobs, but the store counts more. No cause for this is known; reloading is a safeguard.
 		l.log.Warn("open jobs are missing from the lease table; reloading all", "open", open, "known", here)
@@ -70,6 +72,7 @@ func (l *loader) applyCommit(j *jobs.Job) (waits, leftOnDisk bool) {
 	default:
 		// The job is new, or its Idempotency-Key was reused with other data.
 		l.table.Remove(j.ID)
+
 		// A job that was fetched for a worker precedes those on disk.
 		isFetched := j.OwnEpoch > 0 && l.isFetching()
 		if !isFetched && !l.window.hasRoomFor(int(j.Priority), l.table.Waiting()) && !l.table.OnCriticalPath(*j) {

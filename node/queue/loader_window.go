@@ -88,12 +88,14 @@ func (l *loader) fillWindow(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer func() { w.isCatchingUp = false }()
+
 	for {
 		if full := l.table.Waiting() >= w.size; full || !w.moreOnDisk && !w.isCatchingUp {
 			// If the window filled up while isCatchingUp was set, the older jobs that were not read yet are still on disk.
 			w.moreOnDisk = w.moreOnDisk || w.isCatchingUp
 			return nil
 		}
+
 		w.moreOnDisk, w.skippedDuringRead = !w.isCatchingUp, noPriority
 		place, missed := w.nextReadPosition(), w.skipCount
 		l.mu.Unlock()
@@ -101,6 +103,7 @@ func (l *loader) fillWindow(ctx context.Context) error {
 		page, end, err := l.store.JobTable.Open(ctx, l.node, place, w.page)
 		l.mu.Lock()
 		l.wakeWorkers(l.finishRead(r, page))
+
 		// The read failed, or too many jobs changed during it. Leave readTo as it is, so that the page is read again later.
 		if err != nil || r.overflowed {
 			w.moreOnDisk = true
@@ -109,6 +112,7 @@ func (l *loader) fillWindow(ctx context.Context) error {
 			}
 			return nil
 		}
+
 		w.advance(end)
 		// This was the last page, except for jobs that were skipped meanwhile.
 		if len(page) < w.page {

@@ -56,11 +56,13 @@ func (p *flowTracker) tick(b sample, open bool) {
 		} else if b.iterations != last.iterations || b.completed != last.completed {
 			p.lastProgress = b.at
 		}
+
 		// The rate of far fewer or far more workers, or of none, does not predict the rate of the present ones.
 		if was, is := last.workers.cores, b.workers.cores; 4*max(was, is) > 5*min(was, is) {
 			p.resizedAt = b.at
 		}
 	}
+
 	switch {
 	case !open:
 		p.openSince = time.Time{}
@@ -71,6 +73,7 @@ func (p *flowTracker) tick(b sample, open bool) {
 			p.openSince = p.samples[n-1].at
 		}
 	}
+
 	if len(p.samples) >= maxSamples {
 		p.samples = append(p.samples[:0], p.samples[1:]...)
 	}
@@ -83,6 +86,7 @@ func (p *flowTracker) flow() (f Flow) {
 	if n < 2 {
 		return Flow{}
 	}
+
 	last := p.samples[n-1]
 	if !p.openSince.IsZero() {
 		f.Idle = last.at.Sub(p.lastProgress)
@@ -93,6 +97,7 @@ func (p *flowTracker) flow() (f Flow) {
 		if p.resizedAt.After(from) {
 			from = p.resizedAt
 		}
+
 		old := p.sampleFrom(from)
 		if f.Over = last.at.Sub(old.at); f.Over > 0 {
 			s := f.Over.Seconds()
@@ -102,6 +107,7 @@ func (p *flowTracker) flow() (f Flow) {
 			f.Iterations = last.workers.rate
 		}
 	}
+
 	var arrivals, work [arrivalSteps]float64 // new jobs and their iterations in each arrivalStep, newest first
 	newer := last
 	for i := range arrivalSteps {
@@ -109,6 +115,7 @@ func (p *flowTracker) flow() (f Flow) {
 		arrivals[i], work[i] = float64(newer.enqueued-older.enqueued), newer.incoming-older.incoming
 		newer = older
 	}
+
 	f.Arriving, f.Incoming = steadyRate(&arrivals), steadyRate(&work)
 	return f
 }
@@ -142,6 +149,7 @@ func steadyRate(arrivals *[arrivalSteps]float64) float64 {
 	if first+second > sum/2 {
 		sum -= first + second
 	}
+
 	recent := 0.0
 	for _, n := range arrivals[:int(flowWindow/arrivalStep)] {
 		recent += n
@@ -149,10 +157,12 @@ func steadyRate(arrivals *[arrivalSteps]float64) float64 {
 	if sum <= 0 || recent <= 0 {
 		return 0
 	}
+
 	begin := arrivalSteps
 	for begin > 0 && arrivals[begin-1] == 0 {
 		begin--
 	}
+
 	newestPause, pause, longest := -1, 0, 0 // lengths of pauses, in steps
 	for _, n := range arrivals[:begin] {
 		switch {
@@ -169,5 +179,6 @@ func steadyRate(arrivals *[arrivalSteps]float64) float64 {
 	if newestPause > longest+2 {
 		return 0
 	}
+
 	return sum / (float64(begin) * arrivalStep.Seconds())
 }

@@ -118,13 +118,16 @@ func (p *puller) reserveUntilDelivered(ctx context.Context, a *pull.Answer) func
 			}
 		}
 	}()
+
 	return func(written bool) {
 		p.markingPulls.RLock()
 		defer p.markingPulls.RUnlock()
+
 		end := func() { cancel(); <-ended }
 		if !written {
 			end()
 		}
+
 		// If the response was written, keep renewing the reservation until Settle returns, because marking many results
 		// may take longer than the reservation lasts.
 		defer end()

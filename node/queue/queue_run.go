@@ -17,11 +17,13 @@ func (q *Queue) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() { q.peerSummary.follow(ctx) })
+
 	tick := time.NewTicker(stepInterval)
 	defer tick.Stop()
 	var sampled time.Time
 	loader := &q.leaser.loader
 	loader.requestRefill()
+
 	for {
 		var err error
 		select {
@@ -39,6 +41,7 @@ func (q *Queue) Run(ctx context.Context) error {
 			err = errors.Join(q.leaser.step(ctx, now), q.savePeerRelease(ctx), q.leaser.FollowPauses(ctx), err)
 			q.steppedAt.Store(now.UnixMicro())
 		}
+
 		if err != nil && ctx.Err() == nil {
 			if q.store.JobTable.Err() != nil {
 				return nil // the store has failed, and its writer returns the error

@@ -25,13 +25,16 @@ func (r *reader) Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.
 	if wait <= 0 {
 		return r.readJob(ctx, id)
 	}
+
 	// Subscribe before the read, so that the end of the job cannot be missed.
 	ended, unsubscribe := r.watch.jobEnd(id)
 	defer unsubscribe()
+
 	v, err := r.readJob(ctx, id)
 	if err != nil || v.Ended() {
 		return v, err
 	}
+
 	t := time.NewTimer(min(wait, jobs.MaxWait))
 	defer t.Stop()
 	select {
@@ -54,9 +57,11 @@ func (r *reader) JobReplicated(ctx context.Context, id jobs.ID, wait time.Durati
 	if err != nil || v.Durability.Both || wait <= 0 || !r.pair.Paired() {
 		return v, err
 	}
+
 	t, tick := time.NewTimer(min(wait, jobs.MaxWait)), time.NewTicker(replicationPoll)
 	defer t.Stop()
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-tick.C:
@@ -67,6 +72,7 @@ func (r *reader) JobReplicated(ctx context.Context, id jobs.ID, wait time.Durati
 			if !found || !r.pair.Replicated(row.LSeq).Both {
 				continue
 			}
+
 			// The row is on both disks, but the job may have changed since the row was read. In that case keep waiting.
 			if v, err := r.readJob(ctx, id); err != nil || v.Durability.Both {
 				return v, err
@@ -135,13 +141,16 @@ func (r *reader) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, err
 			return jobs.List{}, nil
 		}
 	}
+
 	if query.State == jobs.StateLeased && (query.Filter == nil || query.Filter.Plain() && query.Filter.Sort == "") {
 		return r.listLeased(ctx, query)
 	}
+
 	page, next, more, err := r.store.JobTable.List(ctx, r.node, query)
 	if err != nil {
 		return jobs.List{}, err
 	}
+
 	views := r.views(page)
 	if err := r.commit.AttachTasks(ctx, views); err != nil {
 		return jobs.List{}, err
@@ -150,6 +159,7 @@ func (r *reader) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, err
 	if query.State == jobs.StateQueued {
 		views = slices.DeleteFunc(views, func(v jobs.View) bool { return v.Leased })
 	}
+
 	return jobs.List{Jobs: views, Cursor: next, More: more, Apart: r.pair.Missing()}, nil
 }
 
@@ -200,6 +210,7 @@ func (r *reader) pollResults(ctx context.Context, query jobs.ResultsQuery, read 
 		// Subscribe before the read, so that no result can be missed.
 		more, unsubscribe := r.watch.nextResult(query.Owner)
 		found, err := read()
+
 		isDone := err != nil || found || query.Wait <= 0
 		if !isDone {
 			select {
@@ -212,6 +223,7 @@ func (r *reader) pollResults(ctx context.Context, query jobs.ResultsQuery, read 
 				isDone, err = true, ctx.Err()
 			}
 		}
+
 		unsubscribe()
 		if isDone {
 			return err

@@ -67,15 +67,18 @@ func (r *reader) listLeased(ctx context.Context, query jobs.ListQuery) (jobs.Lis
 		}
 		after = jobs.ID(text)
 	}
+
 	limit := query.Limit
 	// Some leases will be filtered out, so read more of them.
 	if query.Owner != "" || query.Filter != nil {
 		limit = max(limit, maxScanned)
 	}
+
 	ours, err := r.LeasedHere(ctx, nil, after, limit)
 	if err != nil {
 		return jobs.List{}, err
 	}
+
 	var theirs peersync.LeasedPage
 	if r.pair.Connected() {
 		// If the peer does not respond, its leases are omitted.
@@ -84,12 +87,14 @@ func (r *reader) listLeased(ctx context.Context, query jobs.ListQuery) (jobs.Lis
 			return jobs.List{}, err
 		}
 	}
+
 	// Each node has listed its leases up to the ID in Until. If a node has more, the merged page must end at that node's
 	// Until, or at the lower of the two if both have more. If neither has more, it ends at the higher.
 	until, more := ours.Until, ours.More || theirs.More
 	if theirs.More && (!ours.More || compareID(theirs.Until, until) < 0) || !more && compareID(theirs.Until, until) > 0 {
 		until = theirs.Until
 	}
+
 	all := slices.Concat(ours.Jobs, theirs.Jobs)
 	all = slices.DeleteFunc(all, func(v jobs.View) bool {
 		return !v.Leased || !jobs.Sees(ctx, v.Job) || !query.Filter.MatchesRow(&v.Job) || more && compareID(v.ID, until) > 0
@@ -97,6 +102,7 @@ func (r *reader) listLeased(ctx context.Context, query jobs.ListQuery) (jobs.Lis
 	slices.SortStableFunc(all, func(a, b jobs.View) int { return compareID(a.ID, b.ID) })
 	// A job that has just moved between the nodes may be listed by both.
 	all = slices.CompactFunc(all, func(a, b jobs.View) bool { return a.ID == b.ID })
+
 	if len(all) > query.Limit {
 		all, more = all[:query.Limit], true
 		until = all[len(all)-1].ID
@@ -115,6 +121,7 @@ func (r *reader) mergeOwnRows(ctx context.Context, theirs []jobs.View) error {
 		if found {
 			theirs[i] = mergeViews(r.views([]jobs.Row{row})[0], v)
 		}
+
 		// A "workmanager run" process may send its heartbeats only to this node, so the peer's view may lack them.
 		if found && hasHeartbeats {
 			if err := r.commit.AttachTasks(ctx, theirs[i:i+1]); err != nil {
@@ -135,13 +142,16 @@ func (r *reader) mergePeerLeases(ctx context.Context, page []jobs.View) {
 			at[v.ID] = i
 		}
 	}
+
 	if len(open) == 0 || !r.pair.Connected() {
 		return
 	}
+
 	p, err := r.pair.Leased(ctx, open, jobs.ID{}, len(open))
 	if err != nil {
 		return // the rows suffice if the peer does not respond
 	}
+
 	for _, v := range p.Jobs {
 		if i, ok := at[v.ID]; ok {
 			page[i] = mergeViews(page[i], v)

@@ -45,10 +45,12 @@ func canonicalForms(s string) []string {
 	if m == nil {
 		return nil
 	}
+
 	whole, fraction, unit := m[1], "", m[2]
 	if i := strings.LastIndexAny(whole, ",."); i >= 0 && strings.Count(whole, whole[i:i+1]) == 1 {
 		whole, fraction = whole[:i], whole[i+1:]
 	}
+
 	plain := notDigits.ReplaceAllString(whole, "")
 	switch {
 	case plain != whole && !groupedNumber.MatchString(whole) || notDigits.MatchString(fraction):
@@ -78,12 +80,14 @@ func ParseInt(s string) (n uint64, suggestion string, ok bool) {
 			return nil
 		}), false
 	}
+
 	if groupedNumber.MatchString(text) { // 1.000 is 1000 or 1, depending on the locale
 		return reject()
 	}
 	if n, err := strconv.ParseUint(text, 0, 64); err == nil && len(text) > 2 && strings.ContainsRune("xXoObB", rune(text[1])) {
 		return n, "", true
 	}
+
 	r, unit, ok := leadingNumber(text)
 	if ok && unit != "" {
 		i := strings.Index("KMGT", strings.ToUpper(unit))
@@ -91,6 +95,7 @@ func ParseInt(s string) (n uint64, suggestion string, ok bool) {
 			r.Mul(r, power(1000, int64(i)+1))
 		}
 	}
+
 	if !ok || !r.IsInt() {
 		return reject()
 	}
@@ -121,6 +126,7 @@ func ParseSize(s string) (int64, error) {
 			ok = false
 		}
 	}
+
 	if ok {
 		whole := new(big.Int).Quo(n.Num(), n.Denom()) // round down: 1.3MiB is not a whole number of bytes
 		if whole.IsInt64() {
@@ -128,6 +134,7 @@ func ParseSize(s string) (int64, error) {
 		}
 		return 0, fmt.Errorf("%q is too large", s)
 	}
+
 	if suggestion := suggestForms(text, func(form string) error { _, err := ParseSize(form); return err }); suggestion != "" {
 		return 0, fmt.Errorf("invalid size %q; use %s", s, suggestion)
 	}
@@ -139,6 +146,7 @@ var dayPrefix = lazyregexp.New(`^([0-9]+(?:\.[0-9]+)?)([dw])(.*)$`)
 // ParseDuration is like time.ParseDuration, but also accepts spaces, days (30d) and weeks (2w).
 func ParseDuration(s string) (time.Duration, error) {
 	text := strings.Join(strings.Fields(s), "")
+
 	var days time.Duration
 	for m := dayPrefix.FindStringSubmatch(text); m != nil; m = dayPrefix.FindStringSubmatch(text) {
 		n, _ := strconv.ParseFloat(m[1], 64) // the pattern guarantees a number
@@ -152,6 +160,7 @@ func ParseDuration(s string) (time.Duration, error) {
 			return days, nil
 		}
 	}
+
 	d, err := time.ParseDuration(text)
 	if err != nil {
 		if suggestion := suggestForms(text, func(form string) error { _, err := ParseDuration(form); return err }); suggestion != "" {
@@ -164,6 +173,7 @@ func ParseDuration(s string) (time.Duration, error) {
 			return 0, fmt.Errorf("%q has no unit; use %ss, %sm, %sh or %sd", s, text, text, text, text)
 		}
 	}
+
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("invalid duration %q; examples: 500ms, 10m, 30d", s)
@@ -185,8 +195,10 @@ func parseFloat(s string, isSeconds bool) (float64, error) {
 	if d, err := ParseDuration(s); err == nil && isSeconds {
 		return d.Seconds(), nil
 	}
+
 	text := strings.TrimSpace(s)
 	f, err := strconv.ParseFloat(text, 64)
+
 	percent, isPercent := strings.CutSuffix(text, "%")
 	if forms := canonicalForms(percent); len(forms) == 1 {
 		percent = forms[0]
@@ -195,11 +207,13 @@ func parseFloat(s string, isSeconds bool) (float64, error) {
 	if isPercent && perr == nil {
 		return 0, fmt.Errorf("invalid number %q; use %g", s, share/100)
 	}
+
 	if err != nil {
 		if suggestion := suggestForms(text, func(form string) error { _, err := parseFloat(form, isSeconds); return err }); suggestion != "" {
 			return 0, fmt.Errorf("invalid number %q; use %s", s, suggestion)
 		}
 	}
+
 	switch {
 	case (err != nil || math.IsNaN(f) || math.IsInf(f, 0)) && isSeconds:
 		return 0, fmt.Errorf("invalid number of seconds %q; examples: 300, 5m", s)

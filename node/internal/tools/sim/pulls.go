@@ -61,6 +61,7 @@ func (l pullPeer) Pull(_ context.Context, c peersync.PullCall) (r peersync.PullR
 	if w.pulls.noFaults {
 		fault = 19
 	}
+
 	switch {
 	case !w.link[l.n.i] || !to.up || fault == 0:
 		return r, peersync.ErrNoPeer
@@ -68,6 +69,7 @@ func (l pullPeer) Pull(_ context.Context, c peersync.PullCall) (r peersync.PullR
 		w.pulls.late = append(w.pulls.late, latePull{w.t + 1 + rng.Int64N(8_000_000), to, c})
 		return r, peersync.ErrNoPeer
 	}
+
 	was := to.crashIn
 	if fault == 3 {
 		to.crashIn = 1 + rng.IntN(3)
@@ -80,6 +82,7 @@ func (l pullPeer) Pull(_ context.Context, c peersync.PullCall) (r peersync.PullR
 		answered = true
 		to.crashIn = was
 	})
+
 	if !answered || !w.link[to.i] || fault == 4 {
 		return peersync.PullReply{}, peersync.ErrNoPeer
 	}
@@ -136,10 +139,12 @@ func (w *world) stepPulls() {
 			l.to.call(func() { _, _ = l.to.pulls().Serve(ctx, l.call) }) // the caller has timed out
 		}
 	}
+
 	n := w.nodes[p.rng.IntN(2)]
 	if w.step%4 > 0 || !n.up {
 		return
 	}
+
 	var k *pullKey
 	switch x := p.rng.IntN(10); {
 	case x < 3 && len(p.keys) > 0: // repeat a recent key
@@ -151,6 +156,7 @@ func (w *world) stepPulls() {
 		}
 		p.keys = append(p.keys, k)
 	}
+
 	n.call(func() {
 		was := n.crashIn
 		if p.rng.IntN(20) == 0 {
@@ -168,10 +174,12 @@ func (w *world) consume(n *node, top int, k *pullKey, fault int) (got int) {
 	if k != nil {
 		key = k.key
 	}
+
 	a, err := n.pulls().Begin(ctx, top, key)
 	if err != nil {
 		w.violate("I18", nil, "pull failed at %v: %v", n, err)
 	}
+
 	w.stats.Handed += len(a.Results)
 	if w.cfg.Trace != nil {
 		w.tracef("%d %.2fs %s pulls %d at %s: %d results, %+v, fate %d", w.step, float64(w.t)/1e6, key, top, n.name, len(a.Results), a.Durability, fault)
@@ -179,9 +187,11 @@ func (w *world) consume(n *node, top int, k *pullKey, fault int) (got int) {
 			w.tracef("    delivered %d", w.job(r.ID).i)
 		}
 	}
+
 	if k != nil {
 		w.checkKey(n, k, a)
 	}
+
 	switch fault {
 	case 0:
 		panic(nodeKilled{n})
@@ -191,12 +201,14 @@ func (w *world) consume(n *node, top int, k *pullKey, fault int) (got int) {
 		}
 		return 0
 	}
+
 	for i := range a.Results {
 		w.job(a.Results[i].ID).isDelivered = true
 	}
 	if fault == 2 {
 		panic(nodeKilled{n})
 	}
+
 	if err := a.Settle(ctx, true); err != nil {
 		w.violate("I18", nil, "%v cannot mark delivered results: %v", n, err)
 	}
@@ -210,6 +222,7 @@ func (w *world) checkKey(n *node, k *pullKey, a *pull.Answer) {
 	for i, x := range w.nodes {
 		mayBeLost = mayBeLost || micros(x.floor) >= k.at[i] // retention drops a key that is older than the floor
 	}
+
 	purged := func(j *job) bool { return w.nodes[0].shadow[j.i].job.Purged || w.nodes[1].shadow[j.i].job.Purged }
 	if k.isAckedBoth && !mayBeLost {
 		for _, r := range k.results {
@@ -223,6 +236,7 @@ func (w *world) checkKey(n *node, k *pullKey, a *pull.Answer) {
 			}
 		}
 	}
+
 	if a.Durability.Both && (!k.isAckedBoth || mayBeLost) {
 		k.isAckedBoth = true
 		k.results = slices.Clone(a.Results)

@@ -119,6 +119,7 @@ func (s *Stats) Add(o Stats) {
 	} {
 		*p.to += p.n
 	}
+
 	for i, n := range o.Faults {
 		s.Faults[i] += n
 	}
@@ -137,6 +138,7 @@ func Run(c Config) (out Outcome, err error) {
 	if c.Steps == 0 {
 		c.Steps = defaultSteps
 	}
+
 	if c.SQLite {
 		dir, err := os.MkdirTemp(c.Dir, "sim")
 		if err != nil {
@@ -145,6 +147,7 @@ func Run(c Config) (out Outcome, err error) {
 		c.Dir = dir
 		defer os.RemoveAll(dir)
 	}
+
 	if c.Kinds {
 		out, err = runPrograms(c)
 		if err == nil && out.Violation == nil {
@@ -152,6 +155,7 @@ func Run(c Config) (out Outcome, err error) {
 		}
 		return out, err
 	}
+
 	w := newWorld(c)
 	defer w.close()
 	defer func() {
@@ -169,6 +173,7 @@ func Run(c Config) (out Outcome, err error) {
 		out.Seed, out.Trace, out.Stats = c.Seed, w.trace, w.stats
 		out.Runs, out.Steps = 1, w.step
 	}()
+
 	w.runSteps()
 	w.converge()
 	w.drainResults()
@@ -187,12 +192,14 @@ func RunSeeds(ctx context.Context, cfg Config, n uint64, onViolation func(Config
 	var next atomic.Uint64
 	var mu sync.Mutex // guards the results and onViolation
 	var wg sync.WaitGroup
+
 	for range worker.CPUs() {
 		wg.Go(func() {
 			for i := next.Add(1) - 1; i < n && ctx.Err() == nil; i = next.Add(1) - 1 {
 				cfg := cfg
 				cfg.Seed += i
 				out, err := Run(cfg)
+
 				mu.Lock()
 				total.Add(out.Stats)
 				if err != nil && firstErr == nil {
@@ -205,6 +212,7 @@ func RunSeeds(ctx context.Context, cfg Config, n uint64, onViolation func(Config
 			}
 		})
 	}
+
 	wg.Wait()
 	return total, firstErr
 }

@@ -51,6 +51,7 @@ func newWorld(c Config) *world {
 	w.faultRate = []float64{0.2, 0.5, 1, 1}[w.rng.IntN(4)]
 	w.gossip = w.rng.IntN(4) > 0
 	w.pulls.rng = rand.New(rand.NewPCG(c.Seed, 0x9011))
+
 	for i := range w.nodes {
 		n := &node{w: w, i: i, name: string(rune('a' + i))}
 		w.nodes[i] = n
@@ -63,12 +64,14 @@ func newWorld(c Config) *world {
 		n.now = func() time.Time { return base.Add(time.Duration(w.t)*time.Microsecond + n.skew) }
 		n.storage = w.newStorage()
 	}
+
 	for i := range 3 {
 		w.clients = append(w.clients, &client{w: w, i: i})
 	}
 	for _, n := range w.nodes {
 		n.start()
 	}
+
 	return w
 }
 
@@ -168,16 +171,19 @@ func (w *world) ops() []op[node] {
 // tick advances time, delivers the due messages and steps the engines.
 func (w *world) tick(us int64) {
 	w.t += us
+
 	for i := 0; i < len(w.net); {
 		m := w.net[i]
 		if m.due > w.t {
 			i++
 			continue
 		}
+
 		w.net = slices.Delete(w.net, i, i+1)
 		w.deliverMessage(&m)
 		i = 0
 	}
+
 	for _, n := range w.nodes {
 		if n.up {
 			n.eng.Step()
@@ -200,16 +206,19 @@ func (w *world) stepRetention(n *node) {
 	if !n.up {
 		return
 	}
+
 	w.traceNodeEvent("collect", n.i)
 	if limit := 1 + w.rng.IntN(20); n.eng.MayRefresh() {
 		if _, err := n.rows.Refresh(ctx, n.now().Add(-w.retention/2), limit); err != nil {
 			w.violate("I6", nil, "%v: %v", n, err)
 		}
 	}
+
 	shouldSync := w.chance(0.7)
 	if shouldSync {
 		w.catchUp(n.peer())
 	}
+
 	n.call(func() {
 		if w.chance(0.05 * w.faultRate) {
 			n.crashIn = 1 + w.rng.IntN(3)
@@ -217,6 +226,7 @@ func (w *world) stepRetention(n *node) {
 		if err := n.eng.RaiseAlone(ctx); err != nil {
 			w.violate("I6", nil, "%v: %v", n, err)
 		}
+
 		if n.round.isActive {
 			return
 		}
@@ -230,6 +240,7 @@ func (w *world) stepRetention(n *node) {
 			w.send(message{to: n.peer(), starts: n.starts, sentAt: w.t, floorRequest: &req}, n)
 		}
 	})
+
 	if shouldSync {
 		w.catchUp(n)
 	}
@@ -268,6 +279,7 @@ func (w *world) finishFloor(n *node) {
 	if n.round.reply == nil {
 		return
 	}
+
 	n.call(func() {
 		done, err := n.eng.FinishFloor(ctx, *n.round.reply)
 		if err != nil {
@@ -275,6 +287,7 @@ func (w *world) finishFloor(n *node) {
 				w.violate("I6", nil, "%v: %v", n, err)
 			}
 		}
+
 		if done {
 			w.stats.Raised++
 			n.recordFloor()
@@ -290,6 +303,7 @@ func (w *world) lease(n *node) {
 	if !n.up || !n.eng.MayLease() {
 		return
 	}
+
 	if from := n.eng.MayTakeOver(); from != "" {
 		taken, err := n.rows.TakeOverJobs(ctx, n.firstOpenJobs(from, 1+w.rng.IntN(2)), from)
 		if err != nil {
@@ -298,16 +312,19 @@ func (w *world) lease(n *node) {
 		w.stats.TakenOver += len(taken)
 		return
 	}
+
 	peer := n.peer()
 	if !peer.up || w.link != [2]bool{true, true} {
 		return
 	}
+
 	var ids []jobs.ID
 	for range 3 {
 		if j := w.pickJob(peer, true); j != nil && !slices.Contains(ids, j.id) {
 			ids = append(ids, j.id)
 		}
 	}
+
 	moved, err := peer.rows.GiveAway(ctx, ids, n.name)
 	if err != nil {
 		w.violate("I12", nil, "%v: %v", peer, err)
