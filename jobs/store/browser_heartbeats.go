@@ -63,6 +63,7 @@ func (h *Heartbeats) put(b heartbeat, now time.Time) (jobs.Invocation, error) {
 			return old.Invocation, nil
 		}
 		b.FirstAt, b.saved, b.Cancelled = old.FirstAt, old.saved, b.Cancelled || old.Cancelled
+
 		// Foreign is the run's ended jobs in the store minus those counted by the process. The process's count lags
 		// behind the store, which makes Foreign too high. So keep the lowest value seen, unless another invocation of
 		// the run has reported meanwhile and may have ended jobs.
@@ -72,6 +73,7 @@ func (h *Heartbeats) put(b heartbeat, now time.Time) (jobs.Invocation, error) {
 			b.Foreign = min(b.Foreign, old.Foreign)
 		}
 	}
+
 	if err := h.checkQuotas(&b, at < 0, now); err != nil {
 		isStopping := b.Cancelled || b.Ended
 		if at < 0 || !isStopping {
@@ -79,13 +81,16 @@ func (h *Heartbeats) put(b heartbeat, now time.Time) (jobs.Invocation, error) {
 		}
 		b.Running = nil // drop the list of running jobs, so that a cancellation or an exit is still recorded
 	}
+
 	if at >= 0 {
 		h.all[at] = b
 		return b.Invocation, nil
 	}
+
 	if ofOwner := h.evictInactive(b.Owner, now); ofOwner >= 2*maxInvocations.Share(b.Owner) { // the owner has one share at each of the two nodes
 		return jobs.Invocation{}, jobs.Errorf(jobs.CodeLimited, "too many active runs: you have %d at both nodes, which is the limit", ofOwner).Retry(jobs.HeartbeatTTL)
 	}
+
 	h.all = append(h.all, b)
 	return b.Invocation, nil
 }
@@ -99,6 +104,7 @@ func (h *Heartbeats) evictInactive(owner string, now time.Time) (ofOwner int) {
 		if b.Owner != owner {
 			continue
 		}
+
 		ofOwner++
 		if b.IsLive(now) {
 			continue
@@ -107,10 +113,12 @@ func (h *Heartbeats) evictInactive(owner string, now time.Time) (ofOwner int) {
 			victim = i
 		}
 	}
+
 	if ofOwner >= maxInvocations.Share(owner) && victim >= 0 {
 		h.all = slices.Delete(h.all, victim, victim+1)
 		ofOwner--
 	}
+
 	return ofOwner
 }
 
@@ -152,6 +160,7 @@ func (h *Heartbeats) checkQuotas(b *heartbeat, isNew bool, now time.Time) error 
 	var ofOwner, all liveCount
 	ofOwner.add(b)
 	all.add(b)
+
 	for i := range h.all {
 		other := &h.all[i]
 		if other.isLocal != b.isLocal || !other.IsLive(now) || other.InvocationKey == b.InvocationKey {
@@ -162,6 +171,7 @@ func (h *Heartbeats) checkQuotas(b *heartbeat, isNew bool, now time.Time) error 
 			ofOwner.add(other)
 		}
 	}
+
 	if isNew && !maxInvocations.Allows(b.Owner, ofOwner.runs, all.runs) {
 		return jobs.Errorf(jobs.CodeLimited, "too many active runs: %d of yours and %d in total; the limits are %d and %d",
 			ofOwner.runs, all.runs, maxInvocations.Share(b.Owner), maxInvocations).Retry(jobs.HeartbeatTTL)
@@ -170,6 +180,7 @@ func (h *Heartbeats) checkQuotas(b *heartbeat, isNew bool, now time.Time) error 
 		return jobs.Errorf(jobs.CodeLimited, "too many running jobs in active runs: %d of yours and %d in total; the limits are %d and %d",
 			ofOwner.started, all.started, maxStarted.Share(b.Owner), maxStarted).Retry(jobs.HeartbeatTTL)
 	}
+
 	return nil
 }
 
@@ -234,11 +245,13 @@ func measureInvocation(v jobs.Invocation) (owner string, size int) {
 func (h *Heartbeats) Import(recent []jobs.Invocation, cancelled []jobs.InvocationKey, peerNow, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.expire(now)
 	for _, v := range recent {
 		v.FirstAt, v.LastAt = now.Add(v.FirstAt.Sub(peerNow)), now.Add(min(v.LastAt.Sub(peerNow), 0))
 		_, _ = h.put(heartbeat{Invocation: v}, now) // if a quota is exceeded, the run is shown from its stored jobs
 	}
+
 	isCancelled := make(map[jobs.InvocationKey]bool, len(cancelled))
 	for _, key := range cancelled {
 		isCancelled[key] = true

@@ -67,6 +67,7 @@ func (s *Browser) Ended(ctx context.Context, q EndedQuery) (page []EndedJob, cur
 		last = min(last, first+maxEndedScan)
 		args = append(args, first, last)
 	}
+
 	size := 0
 	err := s.eachRow(ctx, query, func(from scanner) error {
 		var stderr []byte
@@ -78,6 +79,7 @@ func (s *Browser) Ended(ctx context.Context, q EndedQuery) (page []EndedJob, cur
 		}
 		return err
 	}, args...)
+
 	if len(q.IDs) == 0 {
 		cursor = localPrefix + strconv.FormatInt(last, 10) + peerPosition
 	}

@@ -55,6 +55,7 @@ func (s *Browser) findSorted(ctx context.Context, sel *selection, q jobs.ListQue
 	if sel.Newest {
 		sign = -1
 	}
+
 	where := sel.inTallies() + sel.ofTask()
 	if !sel.Plain() {
 		var sources []string
@@ -63,6 +64,7 @@ func (s *Browser) findSorted(ctx context.Context, sel *selection, q jobs.ListQue
 		}
 		where = "t.n IN (" + strings.Join(sources, " UNION ALL ") + ")"
 	}
+
 	order := fmt.Sprintf("%s, %d * t.n", key, sign)
 	if q.After != "" {
 		after, err := parseSortedCursor(q.After, sel.Sort)
@@ -71,6 +73,7 @@ func (s *Browser) findSorted(ctx context.Context, sel *selection, q jobs.ListQue
 		}
 		where += fmt.Sprintf(" AND (%s) > (%s, %s)", order, sel.arg(after.key), sel.arg(after.n))
 	}
+
 	var last sortPosition
 	ns := []int64{}
 	err = s.eachRow(ctx, fmt.Sprintf("SELECT %s FROM tasks AS t WHERE %s ORDER BY 1, 2 LIMIT %d", order, where, q.Limit+1), func(r scanner) error {
@@ -84,6 +87,7 @@ func (s *Browser) findSorted(ctx context.Context, sel *selection, q jobs.ListQue
 	if err == nil {
 		page, err = s.rowsByNumber(ctx, ns)
 	}
+
 	if next = q.After; len(ns) > 0 {
 		next = last.cursor(sel.Sort)
 	}

@@ -37,10 +37,12 @@ const (
 func (s *core) scrub() error {
 	s.scrubbing.Lock()
 	defer s.scrubbing.Unlock()
+
 	upto := s.purged.Load()
 	if upto <= s.scrubbed {
 		return nil
 	}
+
 	ctx := context.Background() // the purge is committed, even if its caller is gone
 	var pages int64
 	if err := s.read.QueryRowContext(ctx, "PRAGMA page_count").Scan(&pages); err != nil {
@@ -49,16 +51,19 @@ func (s *core) scrub() error {
 	if pages >= tableLeaf<<24 {
 		return fmt.Errorf("%d pages: too many to detect the page type from its first byte", pages)
 	}
+
 	for first := int64(1); first <= pages; first += scrubPages { // pages added after the purge hold no purged data
 		select {
 		case <-s.stop:
 			return errStopping
 		default:
 		}
+
 		stale, err := s.findPagesToWipe(ctx, first, first+scrubPages-1)
 		if err != nil {
 			return s.readError("look for purged bytes", err)
 		}
+
 		for len(stale) > 0 {
 			n := min(len(stale), wipePages)
 			if err := s.write(ctx, n, func(w *writer) error { return w.db.wipe(stale[:n]) }); err != nil {
@@ -67,6 +72,7 @@ func (s *core) scrub() error {
 			stale = stale[n:]
 		}
 	}
+
 	err := s.write(ctx, 1, func(w *writer) error {
 		w.wal.hasPurged, w.wal.truncateAfter = true, time.Time{}
 		if s.purged.Load() != upto {
@@ -78,6 +84,7 @@ func (s *core) scrub() error {
 	if err == nil {
 		s.scrubbed = upto
 	}
+
 	return err
 }
 

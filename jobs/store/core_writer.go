@@ -154,6 +154,7 @@ func (s *Store) Run(ctx context.Context) error {
 	s.running.Store(true)
 	defer s.finishStart(ctx)()
 	defer close(s.stop)
+
 	batch := make([]*op, 0, maxBatchOps)
 	for {
 		select {
@@ -176,6 +177,7 @@ func (s *Store) Run(ctx context.Context) error {
 			}
 			return s.Err()
 		}
+
 		s.commitBatch(batch)
 		clear(batch)
 	}
@@ -205,9 +207,11 @@ func (s *core) fill(batch []*op) []*op {
 	if len(batch) > 0 {
 		rows = batch[0].rows
 	}
+
 	if len(s.peerOps) > 0 {
 		batch = slices.Insert(batch, 0, <-s.peerOps)
 	}
+
 	for len(batch) < maxBatchOps && rows < maxBatchRows {
 		select {
 		case o := <-s.ops:
@@ -217,6 +221,7 @@ func (s *core) fill(batch []*op) []*op {
 			return batch
 		}
 	}
+
 	return batch
 }
 
@@ -271,16 +276,19 @@ func (s *core) await(ctx context.Context, o *op) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
+
 	o.done = make(chan error, 1)
 	select {
 	case <-s.stop:
 		return s.stoppedError()
 	default:
 	}
+
 	if !s.running.Load() {
 		s.commitBatch([]*op{o})
 		return <-o.done
 	}
+
 	queue := s.ops
 	if o.isFromPeer {
 		queue = s.peerOps
@@ -302,6 +310,7 @@ func (s *core) await(ctx context.Context, o *op) error {
 			return jobs.Errorf(jobs.CodeBusy, "%d writes are waiting for the disk: try again", maxQueuedOps).Retry(busyRetryAfter)
 		}
 	}
+
 	select {
 	case err := <-o.done:
 		return err
@@ -330,10 +339,12 @@ var errStopping = jobs.Errorf(jobs.CodeStopping, "this node is stopping: use the
 func (s *core) commitBatch(batch []*op) {
 	s.lockWriter()
 	defer s.unlockWriter()
+
 	err := cmp.Or(s.Err(), s.location.check())
 	if err == nil {
 		err = s.w.transact(batch)
 	}
+
 	affectsAllOps := s.Err() != nil || errors.Is(err, errMoved) || isLocked(err)
 	if err != nil && len(batch) > 1 && !affectsAllOps {
 		defer s.w.wal.checkpoint(context.Background())
@@ -345,6 +356,7 @@ func (s *core) commitBatch(batch []*op) {
 		}
 		return
 	}
+
 	for _, o := range batch {
 		o.done <- err
 	}
@@ -359,16 +371,19 @@ func (w *writer) transact(batch []*op) error {
 	if err := w.s.checkOwner(); err != nil {
 		return err
 	}
+
 	ctx := context.Background()
 	began := time.Now()
 	defer func() { w.s.timing.record(time.Since(began), len(w.rows.changed)) }()
 	if err := w.run(ctx, batch); err != nil {
 		return w.rollback(ctx, err)
 	}
+
 	w.wal.truncateIfDue(ctx)
 	for _, c := range w.caches {
 		c.commit()
 	}
+
 	w.kinds.notifyReady()
 	if f := w.s.opt.OnCommit; f != nil && len(w.rows.changed) > 0 {
 		f(w.rows.changed)
@@ -402,11 +417,13 @@ func (w *writer) begin(ctx context.Context) (err error) {
 		_, err := w.db.stmts.begin.ExecContext(ctx)
 		return err
 	}
+
 	if w.isLockedOut {
 		err = w.db.withShortTimeout(ctx, lock)
 	} else {
 		err = lock()
 	}
+
 	switch {
 	case isLocked(err) && !w.isLockedOut:
 		w.s.opt.Log.Error("the database is locked by another process; writes are refused until it releases the lock", "dir", w.s.dir)

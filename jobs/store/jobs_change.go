@@ -72,13 +72,16 @@ func (w *jobWriter) recordChange(was *jobs.Job, r *row, copied bool) error {
 			return err
 		}
 	}
+
 	w.counts.count(*was, *now)
 	w.rows.cacheRow(*r)
+
 	full, err := w.tasks.withBrief(r)
 	if err != nil {
 		return err
 	}
 	w.rows.changed = append(w.rows.changed, jobs.Changed{Row: full, RSeq: r.rseq, Via: r.via, Copy: copied})
+
 	if r.via == (jobs.ID{}) {
 		delete(w.tasks.unreplicated, r.n)
 		w.parked.markForRecheck(now.ID)
@@ -120,6 +123,7 @@ func (w *jobWriter) replicateTasks() error {
 	if len(w.tasks.unreplicated) == 0 {
 		return nil
 	}
+
 	for _, n := range slices.Sorted(maps.Keys(w.tasks.unreplicated)) {
 		t := w.tasks.byN[n]
 		r, found, err := w.rows.get(t.id)
@@ -134,6 +138,7 @@ func (w *jobWriter) replicateTasks() error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -145,14 +150,17 @@ func (w *jobWriter) syncTask(old, updated *jobs.Job, n int64) error {
 	if old.Rank == updated.Rank && old.Expired == updated.Expired {
 		return nil
 	}
+
 	t, found, err := w.tasks.get(n)
 	if err != nil || !found {
 		return err
 	}
+
 	if updated.Expired {
 		t.Expired, t.Due = true, time.Time{}
 		return errors.Join(w.refs.dropAll(&t), w.tasks.save(&t))
 	}
+
 	switch updated.Rank {
 	case jobs.Open: // the job is retried; checkRetryInputs has verified that its inputs exist
 		if err := w.refs.changeRole(&t, asRetryInput, asInput); err != nil {
@@ -171,11 +179,13 @@ func (w *jobWriter) syncTask(old, updated *jobs.Job, n int64) error {
 	if err != nil {
 		return err
 	}
+
 	t.Phase = jobs.Over
 	t.Due = time.Time{}
 	t.Worker = ""
 	t.Since = time.Time{}
 	t.Done = 0
+
 	hasInputs := len(t.inputSums()) > 0 || len(t.Headers) > 0
 	keepsInputs := updated.Rank == jobs.Failed && hasInputs
 	keepsOutput := updated.Rank == jobs.Completed && t.output != nil

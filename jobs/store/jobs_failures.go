@@ -25,6 +25,7 @@ func (s *JobTable) Failures(ctx context.Context, limit int) ([]FailureGroup, int
 	if err := s.Err(); err != nil {
 		return nil, 0, err
 	}
+
 	by, examined := map[string]*FailureGroup{}, int64(0)
 	err := s.eachRow(ctx, failuresSQL, func(r scanner) error {
 		var text string
@@ -33,6 +34,7 @@ func (s *JobTable) Failures(ctx context.Context, limit int) ([]FailureGroup, int
 		if err := r.Scan(&text, &at, &id); err != nil {
 			return err
 		}
+
 		examined++
 		key := jobs.MaskQuoted(text)
 		g := by[key]
@@ -40,6 +42,7 @@ func (s *JobTable) Failures(ctx context.Context, limit int) ([]FailureGroup, int
 			g = new(FailureGroup)
 			by[key] = g
 		}
+
 		g.Jobs++
 		if last := fromMicros(at); last.After(g.LastAt) {
 			g.Error, g.LastAt = text, last
@@ -50,6 +53,7 @@ func (s *JobTable) Failures(ctx context.Context, limit int) ([]FailureGroup, int
 	if err != nil {
 		return nil, 0, s.readError("group failed jobs", err)
 	}
+
 	groups := make([]FailureGroup, 0, len(by))
 	for _, g := range by {
 		groups = append(groups, *g)
@@ -57,6 +61,7 @@ func (s *JobTable) Failures(ctx context.Context, limit int) ([]FailureGroup, int
 	slices.SortFunc(groups, func(a, b FailureGroup) int {
 		return cmp.Or(cmp.Compare(b.Jobs, a.Jobs), b.LastAt.Compare(a.LastAt), cmp.Compare(a.Error, b.Error))
 	})
+
 	return groups, examined, nil
 }
 

@@ -106,6 +106,7 @@ func (w *rowWriter) execInsert(rows []row) (inserted int, err error) {
 	if slices.ContainsFunc(rows, func(r row) bool { return !r.isFresh() }) {
 		query, appendArgs = insertJobsSQL, appendJobArgs
 	}
+
 	args := make([]any, 0, 12*len(rows))
 	lseq, rseq := w.lseq, w.rseq
 	for i := range rows {
@@ -118,6 +119,7 @@ func (w *rowWriter) execInsert(rows []row) (inserted int, err error) {
 		}
 		args = appendArgs(args, r)
 	}
+
 	ctx := context.Background()
 	stmt, err := w.db.stmt(ctx, query(len(rows)))
 	if err != nil {
@@ -127,10 +129,12 @@ func (w *rowWriter) execInsert(rows []row) (inserted int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	n, err := res.RowsAffected()
 	if err != nil || int(n) < len(rows) {
 		return int(n), err
 	}
+
 	last, err := res.LastInsertId()
 	for i := range rows { // the rows of one statement get consecutive numbers
 		rows[i].n = last - int64(len(rows)-1-i)
@@ -145,21 +149,25 @@ func (w *rowWriter) insertHashRows(rows []row) (known []row, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if inserted == len(rows) {
 		for i := range rows {
 			w.acceptInsert(&rows[i])
 		}
 		return nil, nil
 	}
+
 	if err := w.flush(); err != nil {
 		return nil, err
 	}
+
 	for i := range rows {
 		r := &rows[i]
 		stored, err := scanRow(w.db.stmts.get.QueryRowContext(context.Background(), r.job.ID[:]))
 		if err != nil {
 			return nil, err
 		}
+
 		if stored.lseq != r.lseq {
 			known = append(known, stored)
 			continue
@@ -167,6 +175,7 @@ func (w *rowWriter) insertHashRows(rows []row) (known []row, err error) {
 		r.n = stored.n
 		w.acceptInsert(r)
 	}
+
 	return known, nil
 }
 

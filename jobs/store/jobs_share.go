@@ -217,6 +217,7 @@ func (s *JobTable) recheckRejected(ctx context.Context, batch []jobs.Job, out []
 			hasFreedQuota = true
 		}
 	}
+
 	var left []jobs.Job
 	at := over[:0]
 	for _, i := range over {
@@ -228,10 +229,12 @@ func (s *JobTable) recheckRejected(ctx context.Context, batch []jobs.Job, out []
 		}
 		at, left = append(at, i), append(left, batch[i])
 	}
+
 	if !hasFreedQuota || len(left) == 0 {
 		s.owned.refused.Add(int64(len(left)))
 		return
 	}
+
 	retried, err := s.Enqueue(ctx, left) // left is shorter than batch, so the recursion ends
 	for k, i := range at {
 		if err != nil {

@@ -52,8 +52,10 @@ func (z *sizeTracker) commit() {
 	if len(z.changes) == 0 {
 		return
 	}
+
 	z.mu.Lock()
 	defer z.mu.Unlock()
+
 	for _, m := range z.changes {
 		for _, s := range []*jobs.Sizes{z.open, z.next} {
 			if s == nil {
@@ -70,6 +72,7 @@ func (z *sizeTracker) commit() {
 			z.arrived = z.arrived.Add(m.to)
 		}
 	}
+
 	z.changes = z.changes[:0]
 }
 
@@ -84,22 +87,26 @@ func (s *JobTable) Size(ctx context.Context) error {
 	z := &s.sizeTracker
 	z.scanMu.Lock()
 	defer z.scanMu.Unlock()
+
 	fail := func(err error) error {
 		z.mu.Lock()
 		z.next = nil
 		z.mu.Unlock()
 		return s.readError("read the sizes of open jobs", err)
 	}
+
 	conn, err := s.read.Conn(ctx) // get the connection first, because snapshot blocks commits
 	if err != nil {
 		return fail(err)
 	}
 	defer conn.Close() //nolint:errcheck // back to the pool
+
 	tx, err := s.snapshot(ctx, conn, z.trackLaterCommits)
 	if err != nil {
 		return fail(err)
 	}
 	defer tx.Rollback() //nolint:errcheck // read-only
+
 	var read jobs.Sizes
 	err = sqlrows.Each(ctx, tx.QueryContext, sizesSQL, func(r scanner) error {
 		left, err := sqlrows.Column[uint64](r)
@@ -111,6 +118,7 @@ func (s *JobTable) Size(ctx context.Context) error {
 	if err != nil {
 		return fail(err)
 	}
+
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	z.next.Plus(&read)

@@ -67,6 +67,7 @@ func (w *leaseWriter) expire(e *expiryPass, t *taskRow) error {
 	if err != nil {
 		return err
 	}
+
 	refusal, wasRefused := w.tickets.Refusal(r.job.ID)
 	switch {
 	case wasRefused && refusal.Attempt == t.Attempt: // the worker gave up after a refused output, and did not crash
@@ -79,6 +80,7 @@ func (w *leaseWriter) expire(e *expiryPass, t *taskRow) error {
 	default:
 		t.Task = t.Lose(w.clock.now())
 	}
+
 	_, err = w.endAttempt(t, r, w.rows.stamp())
 	return err
 }
@@ -122,6 +124,7 @@ func (w *jobWriter) expireBlobs(n int64, now time.Time) error {
 	if t.Due.IsZero() || t.Due.After(now) {
 		return nil
 	}
+
 	if t.output != nil && !t.Expired { // change the row, so that the expiry is replicated
 		r, err := scanRow(w.db.row(rowByNSQL, t.n))
 		if err != nil {
@@ -130,6 +133,7 @@ func (w *jobWriter) expireBlobs(n int64, now time.Time) error {
 		_, _, _, err = w.change(r.job.ID, jobs.Job.Expire)
 		return err
 	}
+
 	if err := w.refs.dropAll(&t); err != nil {
 		return err
 	}
@@ -144,19 +148,23 @@ func (s *Leases) changeDue(ctx context.Context, phase jobs.Phase, now time.Time,
 	if err := s.Err(); err != nil {
 		return err
 	}
+
 	var more bool
 	if err := s.lookup(ctx, hasDueSQL, int64(phase), micros(now)).Scan(&more); err != nil {
 		return s.readError("look for expired deadlines", err)
 	}
+
 	for n := 0; more && n < maxBatches; n++ {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+
 		err := s.write(ctx, dueBatchSize, func(w *writer) error {
 			cutoff := now
 			if phase == jobs.Leased { // an outage may have occurred while this write was queued
 				cutoff = now.Add(-s.outages.pending())
 			}
+
 			due, err := w.tasks.query(dueSQL, int64(phase), micros(cutoff), dueBatchSize)
 			for i := 0; i < len(due) && err == nil; i++ {
 				err = change(&due[i])
@@ -168,6 +176,7 @@ func (s *Leases) changeDue(ctx context.Context, phase jobs.Phase, now time.Time,
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -185,9 +194,11 @@ func (s *Leases) AlignLeases(ctx context.Context) (time.Duration, error) {
 	if jump.Abs() <= maxDrift {
 		return 0, nil
 	}
+
 	return jump, s.write(ctx, dueBatchSize, func(w *writer) error {
 		tasks, err := w.tasks.query(timedTasksSQL)
 		s.clock.offset.Add(int64(jump))
+
 		for i := 0; i < len(tasks) && err == nil; i++ {
 			t := &tasks[i]
 			t.Due = t.Due.Add(jump)
@@ -199,6 +210,7 @@ func (s *Leases) AlignLeases(ctx context.Context) (time.Duration, error) {
 			}
 			err = w.tasks.save(t)
 		}
+
 		return err
 	})
 }
@@ -229,6 +241,7 @@ func (s *Leases) ResumeLeases(ctx context.Context, outage time.Duration) error {
 	if err != nil {
 		return s.readError("read the leases", err)
 	}
+
 	for some := range slices.Chunk(changed, dueBatchSize) {
 		err := s.writeOrWait(ctx, len(some), func(w *writer) error { // after a failure, every lease would restart
 			for _, n := range some {
@@ -247,5 +260,6 @@ func (s *Leases) ResumeLeases(ctx context.Context, outage time.Duration) error {
 			return err
 		}
 	}
+
 	return nil
 }

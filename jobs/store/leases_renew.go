@@ -57,6 +57,7 @@ func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl t
 	if err := cmp.Or(err, l.late); err != nil {
 		return jobs.TaskLease{}, err
 	}
+
 	id := l.job.ID
 	now := w.clock.now()
 	if l.task.IsTimedOut(now) {
@@ -66,12 +67,14 @@ func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl t
 		}
 		return jobs.TaskLease{}, errLeaseEnded(id, fmt.Sprintf("the attempt exceeded the job's timeout of %v", l.task.Needs.Timeout))
 	}
+
 	if l.task.Phase == jobs.Held {
 		return jobs.TaskLease{}, errLeaseEnded(id, "it expired, and another job of its group goes first")
 	}
 	if limit := limits.Of(l.job.Kind); limit != nil && limit.Concurrency > 0 && l.task.Phase != jobs.Leased {
 		return jobs.TaskLease{}, &PermitError{jobs.Permit{ID: id, Kind: l.job.Kind, Use: jobs.ReviveLease, Attempt: l.task.Attempt, Revision: l.task.Revision + 1}}
 	}
+
 	if ttl == 0 {
 		ttl = w.defaultRenewal(&l)
 	}
@@ -80,6 +83,7 @@ func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl t
 	if done >= 0 {
 		l.task.Done = min(done, 1)
 	}
+
 	lease := jobs.TaskLease{Job: l.job, Task: l.task.Task, Ticket: ticket}
 	return lease, w.tasks.saveAndReplicate(&l.task)
 }

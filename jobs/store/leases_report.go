@@ -27,15 +27,18 @@ func (s *Leases) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl ti
 			out.Err = errNoBlob(id, "lease", "only program jobs can be leased by ID")
 			return err
 		}
+
 		t, _, err := w.tasks.get(r.n)
 		if err != nil || t.Group.Key != "" {
 			out.Err = jobs.Invalid("path", "id", "value_error.const", "job %s is in group %q, which decides when it starts; lease it by its kind", id, t.Group.Key)
 			return err
 		}
+
 		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
 		out.Ticket, err = w.leases.leaseTo(&jobs.Order{Worker: worker, TTL: ttl}, r)
 		return err
 	})
+
 	return out, cmp.Or(err, out.Err)
 }
 
@@ -85,10 +88,12 @@ func (s *Leases) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) 
 	if err != nil {
 		return jobs.File{}, err
 	}
+
 	i := slices.IndexFunc(action.Files, func(f jobs.ActionFile) bool { return f.Sum == sum.String() })
 	if i < 0 {
 		return jobs.File{}, jobs.Errorf(jobs.CodeNotFound, "job %s has no file with this SHA-512; its action lists the hash of each file", l.Job.ID)
 	}
+
 	c := jobs.Content{Sum: sum, Size: action.Files[i].Size}
 	body, err := s.blobs.openBlob(ctx, new(taskRow), c)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -98,6 +103,7 @@ func (s *Leases) LeasedFile(ctx context.Context, ticket string, sum jobs.Value) 
 	if err != nil {
 		return jobs.File{}, err
 	}
+
 	return jobs.File{Content: c, Name: action.Files[i].Path, Body: body}, nil
 }
 
@@ -112,6 +118,7 @@ func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range reports {
 		if out[i].Job.Ended() {
 			s.refusals.remove(out[i].Job.ID)
@@ -120,6 +127,7 @@ func (s *Leases) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.
 			u.held.Named()
 		}
 	}
+
 	return out, nil
 }
 
@@ -158,18 +166,21 @@ func (w *leaseWriter) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
+
 	if r.Output != nil {
 		return w.complete(&l, r)
 	}
 	if !l.isCurrent() {
 		return jobs.Outcome{}, l.late
 	}
+
 	if err := w.saveReportedStderr(l.n, r); err != nil {
 		return jobs.Outcome{}, err
 	}
 	if r.Start {
 		return w.start(&l)
 	}
+
 	if r.Back {
 		l.task.Task = l.task.ClearStart(l.ticket.asStart())
 	}
@@ -180,6 +191,7 @@ func (w *leaseWriter) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 		}
 		return w.endAttempt(&l.task, l.row, w.rows.stamp())
 	}
+
 	return jobs.Outcome{Job: l.job, LSeq: l.lseq, Task: &l.task.Task}, w.tasks.saveAndReplicate(&l.task)
 }
 
@@ -197,6 +209,7 @@ func (w *leaseWriter) start(l *leasedJob) (jobs.Outcome, error) {
 	case started != jobs.Start{}:
 		return jobs.Outcome{}, jobs.Errorf(jobs.CodeAlreadyStarted, "attempt %d has already started job %s; the lease is still valid: fail the job, or run it again", started.Attempt, id)
 	}
+
 	l.task.Started = l.ticket.asStart()
 	// The peer may have granted the lease in a revision that has not arrived. Skip that number, or the grant could
 	// win the merge, and a peer of 0.6.0 or older would drop the start.
@@ -204,6 +217,7 @@ func (w *leaseWriter) start(l *leasedJob) (jobs.Outcome, error) {
 	if err := w.tasks.saveAndReplicate(&l.task); err != nil {
 		return jobs.Outcome{}, err
 	}
+
 	if err := w.jobs.replicateTasks(); err != nil { // done immediately, because the caller waits for the new lseq
 		return jobs.Outcome{}, err
 	}
@@ -299,6 +313,7 @@ func (w *leaseWriter) failTask(t *taskRow, r row, reason string, now time.Time) 
 func (s *Leases) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err error) {
 	var unlinking sync.WaitGroup
 	defer unlinking.Wait()
+
 	for some := range slices.Chunk(ids, dropBatchSize) {
 		// Hold the files across the commit, so that the writer does not wait for the unlinks.
 		var held []*content.Held
@@ -313,6 +328,7 @@ func (s *Leases) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err err
 				if output == nil {
 					continue
 				}
+
 				dropped++
 				if h, ok := s.blobs.files.Hold(jobs.Value(output)); ok {
 					held = append(held, h)
@@ -320,15 +336,18 @@ func (s *Leases) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err err
 			}
 			return nil
 		})
+
 		unlinking.Wait()
 		for _, h := range held {
 			unlinking.Go(h.Release)
 		}
+
 		if err != nil {
 			return n, err
 		}
 		n += dropped
 	}
+
 	return n, nil
 }
 
@@ -341,6 +360,7 @@ func (w *jobWriter) dropOutput(id jobs.ID) ([]byte, error) {
 	if err != nil || !found || r.job.Kind == "" || r.job.Rank != jobs.Completed {
 		return nil, err
 	}
+
 	t, found, err := w.tasks.get(r.n)
 	if found && t.Source != nil {
 		return w.dropIndexedOutput(r, &t)
@@ -348,6 +368,7 @@ func (w *jobWriter) dropOutput(id jobs.ID) ([]byte, error) {
 	if err != nil || !found || t.output == nil || t.Expired {
 		return nil, err
 	}
+
 	expired, changed := r.job.Expire()
 	if !changed {
 		return nil, nil

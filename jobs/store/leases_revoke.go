@@ -21,6 +21,7 @@ func (s *Leases) RevokeLeases(ctx context.Context, isQuarantined func(worker str
 	if err != nil {
 		return 0, s.readError("list the leases of quarantined workers", err)
 	}
+
 	for some := range slices.Chunk(leased, dueBatchSize) {
 		err := s.write(ctx, len(some), func(w *writer) error {
 			for _, n := range some {
@@ -39,5 +40,6 @@ func (s *Leases) RevokeLeases(ctx context.Context, isQuarantined func(worker str
 			return 0, err
 		}
 	}
+
 	return len(leased), nil
 }

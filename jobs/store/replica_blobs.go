@@ -114,6 +114,7 @@ func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (change
 		if !s.parked.isReferenced(want.Sum) { // no longer needed
 			return nil, nil
 		}
+
 		if held, err = s.blobs.files.ReceiveCopy(ctx, io.LimitReader(o.Body, want.Size), want.Size); err != nil {
 			return nil, err
 		}
@@ -122,6 +123,7 @@ func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (change
 			return nil, fmt.Errorf("copy a blob from the peer: %w", content.ErrDamaged)
 		}
 	}
+
 	err = s.write(ctx, 2, func(w *writer) error {
 		from := len(w.rows.changed)
 		if held == nil {
@@ -132,12 +134,14 @@ func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (change
 		if err != nil {
 			return err
 		}
+
 		if err := w.merge.recheckParked(); err != nil {
 			return err
 		}
 		changed = slices.Clone(w.rows.changed[from:])
 		return nil
 	})
+
 	return changed, err
 }
 

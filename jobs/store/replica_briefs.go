@@ -47,11 +47,13 @@ func setBrief(r *jobs.Row, t *taskRow, stderr []byte, now time.Time, query func(
 	if t.input != nil || t.files != nil { // otherwise there are no blobs to find in the action
 		err = r.Brief.Read()
 	}
+
 	left := int64(maxSmallBytes)
 	for _, c := range r.Contents() {
 		if err != nil || c.Size > min(content.SmallBytes, left) {
 			continue
 		}
+
 		b := t.smallBlob(c.Sum)
 		if b == nil {
 			err = query(inlineBlobSQL, c.Sum[:]).Scan(&b)
@@ -60,8 +62,10 @@ func setBrief(r *jobs.Row, t *taskRow, stderr []byte, now time.Time, query func(
 			err = nil // the peer will request the blob, and the loss is handled then
 			continue
 		}
+
 		r.Small, left = append(r.Small, b), left-c.Size
 	}
+
 	return wrap(readingBrief, err)
 }
 
@@ -71,10 +75,12 @@ func (w *taskWriter) withBrief(r *row) (jobs.Row, error) {
 	if r.job.Kind == "" || r.job.Purged || !w.peer.hasPeer() {
 		return out, nil
 	}
+
 	c, err := w.edit(r.n)
 	if c == nil {
 		return out, wrap(readingBrief, err)
 	}
+
 	t := c.taskRow
 	var stderr []byte
 	if t.Action, err = w.actionOf(c); err == nil && c.hasStderr && c.Phase != jobs.Leased {
@@ -83,6 +89,7 @@ func (w *taskWriter) withBrief(r *row) (jobs.Row, error) {
 	if err != nil {
 		return out, wrap(readingBrief, err)
 	}
+
 	err = setBrief(&out, &t, stderr, w.clock.now(), w.db.row)
 	return out, err
 }
@@ -121,15 +128,18 @@ func (s *core) Version(ctx context.Context, id jobs.ID) (*jobs.Row, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
+
 	tx, err := s.read.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
 	if err != nil {
 		return nil, s.readError("read a job", err)
 	}
 	defer tx.Rollback() //nolint:errcheck // read-only
+
 	r, err := scanRow(tx.QueryRowContext(ctx, getSQL, id[:]))
 	if err == sql.ErrNoRows {
 		return nil, nil
 	}
+
 	out := r.toReplicated()
 	if err == nil {
 		err = s.addBrief(&out, r.n, s.queryIn(ctx, tx))
@@ -157,9 +167,11 @@ func (w *mergeWriter) applyVersion(old row, current *jobs.Row, in jobs.Row, a jo
 			return err
 		}
 	}
+
 	if !a.Changed {
 		return nil
 	}
+
 	r := row{job: a.Row.Job, n: old.n, ext: a.Row.Ext, via: via}
 	if current == nil {
 		return w.insertProgramJob(r, &a.Row)
@@ -167,16 +179,19 @@ func (w *mergeWriter) applyVersion(old row, current *jobs.Row, in jobs.Row, a jo
 	if r.job.Purged || r.job.Kind == "" { // jobWriter.put also deletes the task
 		return w.jobs.put(old, &r, false)
 	}
+
 	t, found, err := w.tasks.get(old.n)
 	if err != nil {
 		return err
 	}
+
 	if found && isSuccessor(&old.job, &r.job) {
 		if err := w.updateBrief(&t, &old.job, &a.Row); err != nil {
 			return err
 		}
 		return w.jobs.put(old, &r, false)
 	}
+
 	if err := w.jobs.deleteTask(old.n); err != nil {
 		return err
 	}
@@ -184,6 +199,7 @@ func (w *mergeWriter) applyVersion(old row, current *jobs.Row, in jobs.Row, a jo
 		t.Task = w.tickets.voidShortTickets(old.job.ID, &t.Task)
 		w.tickets.refusals.remove(old.job.ID)
 	}
+
 	if err := w.insertBrief(old.n, &a.Row, t.Task); err != nil {
 		return err
 	}
@@ -206,6 +222,7 @@ func (w *mergeWriter) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error 
 	if staysFailed := was.Rank == jobs.Failed && r.Job.Rank == jobs.Failed; staysFailed && t.Due.IsZero() {
 		t.Headers = headers // no expiry is pending, so nothing would delete the headers of a late row
 	}
+
 	var outputs []jobs.Content
 	if r.Job.Rank == jobs.Completed && was.Rank != jobs.Completed {
 		w.recordPeerDuration(r)
@@ -214,6 +231,7 @@ func (w *mergeWriter) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error 
 		}
 		outputs = r.Contents()
 	}
+
 	if err := w.tasks.save(t); err != nil {
 		return err
 	}
@@ -222,6 +240,7 @@ func (w *mergeWriter) updateBrief(t *taskRow, was *jobs.Job, r *jobs.Row) error 
 			return err
 		}
 	}
+
 	return w.receiveStderr(t.n, r.Brief)
 }
 
@@ -276,6 +295,7 @@ func (w *mergeWriter) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	if b == nil {
 		return fmt.Errorf("job %s of kind %s was replicated without its action", j.ID, j.Kind)
 	}
+
 	completed := j.Rank == jobs.Completed && b.Output > 0
 	t = t.Follow(r, w.clock.now())
 	t.InputKept = false // the input was deleted with the old task
@@ -286,6 +306,7 @@ func (w *mergeWriter) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	if completed && !j.Expired {
 		t.Due = w.peer.keepUntil(j.DoneAt)
 	}
+
 	input, files, err := b.Sums()
 	if err != nil {
 		return err
@@ -297,6 +318,7 @@ func (w *mergeWriter) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 			t.Due = w.peer.keepUntil(j.DoneAt)
 		}
 	}
+
 	c := &cachedTask{id: j.ID, taskRow: taskRow{Task: t, n: n, kind: j.Kind, owner: j.Owner, priority: int(j.Priority), input: input, files: files}}
 	c.Input.Size, c.Output.Size = b.Input, 0
 	if completed {
@@ -305,9 +327,11 @@ func (w *mergeWriter) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 	if err := w.tasks.insert(c, b.Action); err != nil {
 		return err
 	}
+
 	if input != nil || files != nil {
 		w.refs.scheduleInputFetch(j)
 	}
+
 	as := asInput
 	if completed {
 		as = asOutput
@@ -317,5 +341,6 @@ func (w *mergeWriter) insertBrief(n int64, r *jobs.Row, t jobs.Task) error {
 			return err
 		}
 	}
+
 	return w.receiveStderr(n, b)
 }

@@ -90,6 +90,7 @@ func (s *Replica) summarize(ctx context.Context, in jobs.Range, of jobs.Settled,
 				visit(r)
 			}
 		})
+
 		if err != nil {
 			return false, s.readError("compare jobs", err)
 		}
@@ -97,6 +98,7 @@ func (s *Replica) summarize(ctx context.Context, in jobs.Range, of jobs.Settled,
 			return true, nil
 		}
 	}
+
 	return false, nil
 }
 
@@ -141,6 +143,7 @@ func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
+
 	if every == 0 {
 		var rows int
 		if err := s.read.QueryRowContext(ctx, inRangeSQL, in.From, in.To).Scan(&rows); err != nil {
@@ -148,6 +151,7 @@ func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]
 		}
 		every = max((rows+limit)/(limit+1), 1)
 	}
+
 	var cuts []int64
 	for at := in.From; len(cuts) < limit; {
 		var next int64
@@ -155,6 +159,7 @@ func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]
 		if err == nil && next <= at {
 			err = s.read.QueryRowContext(ctx, nextSplitPointSQL, at, in.To).Scan(&next)
 		}
+
 		if err == sql.ErrNoRows {
 			break
 		}
@@ -163,6 +168,7 @@ func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]
 		}
 		cuts, at = append(cuts, next), next
 	}
+
 	return cuts, nil
 }
 
@@ -172,11 +178,13 @@ func (s *Replica) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled)
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
+
 	stmt, err := s.read.PrepareContext(ctx, rowWithHashSQL)
 	if err != nil {
 		return nil, s.readError("read jobs to compare", err)
 	}
 	defer stmt.Close()
+
 	out := make([]jobs.Standing, len(ids))
 	for i, id := range ids {
 		r, err := scanChecked(stmt.QueryRowContext(ctx, id[:]))
@@ -186,6 +194,7 @@ func (s *Replica) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled)
 		if err != nil {
 			return nil, s.readError("read jobs to compare", err)
 		}
+
 		w := r.toReplicated()
 		if r.job.Kind != "" {
 			whole, err := s.Version(ctx, id)
@@ -197,8 +206,10 @@ func (s *Replica) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled)
 			}
 			w = *whole
 		}
+
 		out[i] = jobs.Standing{Row: w, Found: true, Damaged: r.damaged, Settled: of.Has(&w) || r.damaged && w.LSeq <= of.Upto}
 	}
+
 	return out, nil
 }
 
@@ -218,6 +229,7 @@ func (s *Replica) Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (in
 	for len(ids) > 0 {
 		some := ids[:min(len(ids), repairBatchSize)]
 		ids = ids[len(some):]
+
 		sent := 0
 		err := s.write(ctx, len(some), func(w *writer) error {
 			sent = 0
@@ -229,6 +241,7 @@ func (s *Replica) Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (in
 				if !found || old.lseq > upto {
 					continue
 				}
+
 				r := row{job: old.job, n: old.n, ext: old.ext}
 				if err := w.jobs.put(old.row, &r, false); err != nil {
 					return err
@@ -237,11 +250,13 @@ func (s *Replica) Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (in
 			}
 			return nil
 		})
+
 		if err != nil {
 			return n, err
 		}
 		n += sent
 	}
+
 	return n, nil
 }
 
@@ -252,6 +267,7 @@ func (s *Replica) Adopt(ctx context.Context, boot jobs.ID, rows []jobs.Row) ([]j
 	for len(rows) > 0 {
 		some := rows[:min(len(rows), repairBatchSize)]
 		rows = rows[len(some):]
+
 		var committed []jobs.Changed
 		err := s.write(ctx, len(some), func(w *writer) error {
 			from := len(w.rows.changed)
@@ -263,17 +279,20 @@ func (s *Replica) Adopt(ctx context.Context, boot jobs.ID, rows []jobs.Row) ([]j
 			committed = append(committed[:0], w.rows.changed[from:]...)
 			return nil
 		})
+
 		if err != nil {
 			return changed, err
 		}
 		changed = append(changed, committed...)
 	}
+
 	for i := range changed {
 		s.opt.Log.Error("a damaged row was replaced by the peer's: the columns on this disk did not match their hash", "job", changed[i].Job.ID)
 		if changed[i].Job.Purged {
 			s.tryScrub()
 		}
 	}
+
 	return changed, nil
 }
 
@@ -282,16 +301,19 @@ func (w *mergeWriter) adopt(boot jobs.ID, in jobs.Row) error {
 	if err != nil || !found || !old.damaged {
 		return err
 	}
+
 	floor, _ := w.retention.Floor()
 	if in.Job.Ended() && in.Job.Key().Before(floor) {
 		return nil
 	}
+
 	if in.Job.Kind != "" && !old.job.Purged && !in.Job.Purged { // the row is applied when the blobs have arrived
 		if err := w.jobs.remove(old.row); err != nil {
 			return err
 		}
 		return w.receiveTask(in, boot, floor)
 	}
+
 	r := row{job: in.Job, n: old.n, ext: in.Ext, via: boot}
 	if old.job.Purged && !in.Job.Purged {
 		r.job, r.ext, r.via = jobs.Merge(old.job, in.Job), nil, jobs.ID{}
@@ -299,6 +321,7 @@ func (w *mergeWriter) adopt(boot jobs.ID, in jobs.Row) error {
 	if raised, was := r.job.Raised(floor); was {
 		r.job, r.via = raised, jobs.ID{}
 	}
+
 	w.rows.evictRow(in.Job.ID)
 	return w.jobs.put(old.row, &r, false)
 }
@@ -313,10 +336,12 @@ func (s *Replica) Recount(ctx context.Context) error {
 	if err := s.tasks.recountGroups(ctx); err != nil {
 		return s.readError("count the jobs of groups", err)
 	}
+
 	wrong, shares, err := s.miscounted(ctx)
 	if err != nil || len(wrong)+len(shares) == 0 {
 		return s.readError("count jobs", err)
 	}
+
 	err = s.write(ctx, 1, func(w *writer) error {
 		for home, by := range wrong {
 			c := w.counts.edit(home)
@@ -327,6 +352,7 @@ func (s *Replica) Recount(ctx context.Context) error {
 			c.Pulled += by.Pulled
 			c.Remaining = c.Remaining.Plus(by.Remaining)
 		}
+
 		for owner, by := range shares {
 			s.jobTable.owned.changes[owner] += by
 		}
@@ -335,6 +361,7 @@ func (s *Replica) Recount(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("correct the counts: %w", err)
 	}
+
 	s.opt.Log.Warn("counts corrected: another program has changed rows", "homes", len(wrong), "owners", len(shares))
 	if s.jobTable.sizeTracker.on.Load() {
 		return s.jobTable.Size(ctx)
@@ -371,6 +398,7 @@ func miscountedHomes(ctx context.Context, tx *sql.Tx) (map[string]jobs.Counts, e
 		if err := r.Scan(&home, &rank, &n, &pulled, &lo, &hi); err != nil || home == "" { // program jobs have no home; see recountKinds
 			return err
 		}
+
 		c := counts{Counts: diffs[home]}
 		*c.of(jobs.Rank(rank)) += n
 		c.Pulled += pulled
@@ -383,6 +411,7 @@ func miscountedHomes(ctx context.Context, tx *sql.Tx) (map[string]jobs.Counts, e
 	if err != nil {
 		return nil, err
 	}
+
 	err = sqlrows.Each(ctx, tx.QueryContext, countsSQL, func(r scanner) error {
 		var home string
 		var k jobs.Counts
@@ -390,6 +419,7 @@ func miscountedHomes(ctx context.Context, tx *sql.Tx) (map[string]jobs.Counts, e
 		if err := r.Scan(&home, &k.Open, &k.Failed, &k.Cancelled, &k.Completed, &k.Pulled, &hi, &lo); err != nil {
 			return err
 		}
+
 		c := diffs[home]
 		c.Open -= k.Open
 		c.Failed -= k.Failed
@@ -399,6 +429,7 @@ func miscountedHomes(ctx context.Context, tx *sql.Tx) (map[string]jobs.Counts, e
 		var borrow uint64
 		c.Remaining.Lo, borrow = bits.Sub64(c.Remaining.Lo, uint64(lo), 0)
 		c.Remaining.Hi, _ = bits.Sub64(c.Remaining.Hi, uint64(hi), borrow)
+
 		if c == (jobs.Counts{}) {
 			delete(diffs, home)
 		} else {
@@ -406,5 +437,6 @@ func miscountedHomes(ctx context.Context, tx *sql.Tx) (map[string]jobs.Counts, e
 		}
 		return nil
 	})
+
 	return diffs, err
 }

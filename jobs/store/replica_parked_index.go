@@ -65,10 +65,12 @@ func (p *parkedIndex) get(id jobs.ID) *parkedInfo {
 func (p *parkedIndex) change(by map[jobs.ID]*parkedInfo, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.of == nil {
 		p.of, p.refs, p.wanted = map[jobs.ID]*parkedJob{}, map[jobs.Value]int{}, map[jobs.Value]*wantedBlob{}
 		p.groups = map[groupKey]map[jobs.ID]*parkedInfo{}
 	}
+
 	var fresh []*parkedInfo
 	for id, l := range by {
 		j := p.of[id]
@@ -82,6 +84,7 @@ func (p *parkedIndex) change(by map[jobs.ID]*parkedInfo, now time.Time) {
 			delete(p.of, id)
 		}
 	}
+
 	slices.SortFunc(fresh, func(a, b *parkedInfo) int { return cmp.Or(cmp.Compare(a.LSeq, b.LSeq), compareIDs(a.ID, b.ID)) })
 	for _, l := range fresh {
 		j := p.of[l.ID]
@@ -103,12 +106,14 @@ func (p *parkedIndex) addVersion(j *parkedJob) {
 	if j.isCompleted {
 		p.results++
 	}
+
 	if group := j.member.group; j.member.exists() {
 		if p.groups[group] == nil {
 			p.groups[group] = map[jobs.ID]*parkedInfo{}
 		}
 		p.groups[group][j.ID] = j.parkedInfo
 	}
+
 	c := p.wanted[j.Sum]
 	if c == nil {
 		c = &wantedBlob{size: j.Size, class: &p.classes[j.SizeClass()]}
@@ -128,10 +133,12 @@ func (p *parkedIndex) removeVersion(j *parkedJob) {
 	if j.isCompleted {
 		p.results--
 	}
+
 	delete(p.groups[j.member.group], j.ID)
 	if len(p.groups[j.member.group]) == 0 {
 		delete(p.groups, j.member.group)
 	}
+
 	c := p.wanted[j.Sum]
 	if c.by.Remove(j.inWanted); c.by.Len() == 0 {
 		c.class.Remove(c.inClass)
@@ -197,6 +204,7 @@ func (p *parkedIndex) summary() (s jobs.Parking) {
 func (p *parkedIndex) wants(limit int) (out []jobs.Want) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for c := range p.classes {
 		class := &p.classes[c]
 		front, back := class.Front(), class.Back()
@@ -212,5 +220,6 @@ func (p *parkedIndex) wants(limit int) (out []jobs.Want) {
 			}
 		}
 	}
+
 	return out
 }

@@ -58,15 +58,18 @@ func (s *Replica) Distrust(ctx context.Context, d Distrust) error {
 	if d.Empty() {
 		return nil
 	}
+
 	return s.write(ctx, len(d.Quarantines)+len(d.Doubts)+len(d.Cleared), func(w *writer) error {
 		if err := w.merge.quarantine(d.Quarantines); err != nil {
 			return err
 		}
+
 		for _, id := range d.Cleared {
 			if err := w.db.exec(dropDoubtSQL, id[:]); err != nil {
 				return err
 			}
 		}
+
 		for _, doubt := range d.Doubts {
 			if err := w.merge.recordDoubt(doubt); err != nil {
 				return err
@@ -90,6 +93,7 @@ func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
 	if len(rows) == 0 {
 		return nil
 	}
+
 	ctx := context.Background()
 	was, err := readQuarantines(ctx, w.db.conn.QueryContext)
 	if err != nil {
@@ -99,6 +103,7 @@ func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
 	for _, q := range was {
 		held[q.Subject] = q
 	}
+
 	changed := map[jobs.Subject]bool{}
 	isNew := false
 	for _, q := range rows {
@@ -107,11 +112,13 @@ func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
 			held[q.Subject], changed[q.Subject] = m, true
 		}
 	}
+
 	all := make([]jobs.Quarantine, 0, len(held))
 	for _, q := range held {
 		all = append(all, q)
 	}
 	kept, dropped := jobs.BoundQuarantines(all)
+
 	for _, s := range dropped {
 		if _, err := w.db.conn.ExecContext(ctx, dropQuarantineSQL, s.Worker, s.Inside); err != nil {
 			return err
@@ -126,6 +133,7 @@ func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
 			return err
 		}
 	}
+
 	if isNew {
 		return w.setSweepStage(SweepLocal)
 	}

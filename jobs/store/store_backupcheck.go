@@ -58,6 +58,7 @@ func (c *lossFinder) checkRows(ctx context.Context) error {
 	if c.schema < schemaTasks {
 		columns += ", 0 AS retries, NULL AS kind, 0 /* none */ AS mark"
 	}
+
 	query := "SELECT id, rhash, " + rowColumns + " FROM (SELECT " + columns + " FROM jobs)"
 	return sqlrows.Each(ctx, c.db.QueryContext, query, func(from scanner) error {
 		var id []byte
@@ -76,15 +77,18 @@ func (c *lossFinder) checkTasks(ctx context.Context) error {
 	if c.schema < schemaSmallInRow {
 		tasks = "(SELECT *, NULL AS small_input, NULL AS small_output FROM tasks)"
 	}
+
 	query := "SELECT j.id, t.name, j.v1, j.result, a.action, " + taskColumns + " FROM " + tasks +
 		" AS t CROSS JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n"
 	return sqlrows.Each(ctx, c.db.QueryContext, query, func(from scanner) error {
 		var id, v1, result, action []byte
 		var name string
 		t, err := scanTask(from, &id, &name, &v1, &result, &action)
+
 		add := func(role, reason string, blob jobs.Value) {
 			c.losses = append(c.losses, Loss{Job: idOf(id), Name: name, Role: role, Reason: reason, Blob: blob})
 		}
+
 		hasWrongOutput := t.output != nil && !bytes.Equal(t.output, result)
 		if err != nil || hasWrongOutput {
 			add(RoleRow, ReasonDamaged, jobs.Value{})
@@ -94,6 +98,7 @@ func (c *lossFinder) checkTasks(ctx context.Context) error {
 			add(RoleAction, ReasonDamaged, jobs.Value{})
 			return nil
 		}
+
 		role, sum := RoleInput, t.Input.Sum
 		if t.output != nil {
 			role, sum = RoleOutput, t.Output.Sum
@@ -128,11 +133,13 @@ func (c *lossFinder) checkInlineBlobs(ctx context.Context) error {
 		if err := from.Scan(&column, &b); err != nil {
 			return err
 		}
+
 		var sum jobs.Value
 		copy(sum[:], column)
 		if sha512.Sum512(b) == sum {
 			return nil
 		}
+
 		losses, err := BlobLosses(ctx, c.db, sum, lossReason(b))
 		for _, l := range losses {
 			if c.schema >= schemaSmallInRow {

@@ -22,15 +22,18 @@ func BareInsert(ctx context.Context, dir string, batch int, duration time.Durati
 	if err := datadir.InitSQLite(); err != nil {
 		return 0, err
 	}
+
 	db, err := sql.Open("sqlite", new(core).dsn(filepath.Join(dir, "bare.db"), "&_txlock=immediate"))
 	if err != nil {
 		return 0, fmt.Errorf("open bare database: %w", err)
 	}
 	defer db.Close()
 	db.SetMaxOpenConns(1)
+
 	if _, err := db.ExecContext(ctx, "CREATE TABLE bare (n INTEGER PRIMARY KEY, id BLOB NOT NULL, v1 BLOB NOT NULL, iterations INTEGER NOT NULL) STRICT"); err != nil {
 		return 0, fmt.Errorf("make bare table: %w", err)
 	}
+
 	insert := "INSERT INTO bare (id, v1, iterations) VALUES (?, ?, ?)" + strings.Repeat(", (?, ?, ?)", bareRows-1)
 	var id [16]byte
 	var v1 [64]byte
@@ -40,6 +43,7 @@ func BareInsert(ctx context.Context, dir string, batch int, duration time.Durati
 	for range bareRows {
 		args = append(args, id[:], v1[:], int64(1000))
 	}
+
 	rows, begin := 0, time.Now()
 	for time.Since(begin) < duration {
 		if err := bareBatch(ctx, db, insert, args, batch); err != nil {
@@ -47,6 +51,7 @@ func BareInsert(ctx context.Context, dir string, batch int, duration time.Durati
 		}
 		rows += batch
 	}
+
 	return float64(rows) / time.Since(begin).Seconds(), nil
 }
 

@@ -48,6 +48,7 @@ func (s *Store) finishStart(ctx context.Context) (end func()) {
 	if !s.needsCheck.Load() && !s.needsScrub {
 		return func() {}
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -55,9 +56,11 @@ func (s *Store) finishStart(ctx context.Context) (end func()) {
 		if s.needsScrub {
 			s.tryScrub()
 		}
+
 		if !s.needsCheck.Load() {
 			return
 		}
+
 		began := time.Now()
 		err := s.check(ctx)
 		switch {
@@ -75,6 +78,7 @@ func (s *Store) finishStart(ctx context.Context) (end func()) {
 			s.opt.Log.Warn("database check after an unclean stop failed, the next start repeats it", "err", err)
 		}
 	}()
+
 	return func() { cancel(); <-done }
 }
 

@@ -34,14 +34,17 @@ func (s *core) Compact(ctx context.Context) error {
 	if u.Reusable < max(minCompactGain, u.Used/2) || u.Used > maxCompactBytes || !fits {
 		return s.Err()
 	}
+
 	s.scrubbing.Lock() // pages must not move during a scan
 	defer s.scrubbing.Unlock()
 	s.lockWriter()
 	defer s.unlockWriter()
+
 	s.w.wal.truncate(ctx)
 	if !s.isWritable() || s.location.check() != nil {
 		return s.Err()
 	}
+
 	_, err := s.w.db.conn.ExecContext(ctx, "PRAGMA auto_vacuum = INCREMENTAL; VACUUM")
 	if err != nil && isFatal(err) {
 		s.fail(translateError("compact the database", err))
@@ -73,10 +76,12 @@ func (s *core) ReleasePages(ctx context.Context) error {
 	if u.Reusable < max(minCompactGain, min(u.Space.Free/16, maxSpareBytes)) {
 		return nil
 	}
+
 	var free int
 	if err := s.read.QueryRowContext(ctx, releasablePagesSQL).Scan(&free); err != nil || free == 0 {
 		return s.readError("count free pages", err)
 	}
+
 	maxWAL := min((u.Space.Free+s.disk.walBytes())/4, maxReleaseWALBytes)
 	maxPages := BackgroundRows
 	for start := time.Now(); free > 0 && time.Since(start) < maxReleaseTime; {
@@ -86,6 +91,7 @@ func (s *core) ReleasePages(ctx context.Context) error {
 				return s.Err() // a backup holds the WAL, so moving pages would only take more space
 			}
 		}
+
 		pages := min(max(maxSearchedPages/free, 1), maxPages)
 		took, err := s.vacuumPages(ctx, pages)
 		if jobs.CodeOf(err) == jobs.CodeDiskFull && pages > 1 {
@@ -95,11 +101,13 @@ func (s *core) ReleasePages(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		if err := ctxtime.Sleep(ctx, took); err != nil {
 			return err
 		}
 		free -= pages
 	}
+
 	s.truncateWAL(ctx) // the file shrinks only at a checkpoint
 	return s.Err()
 }

@@ -102,6 +102,7 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 	if opt.Node == "" {
 		return nil, errors.New("open store: the node name is missing")
 	}
+
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
@@ -117,12 +118,14 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
+
 	if err := datadir.InitSQLite(); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make data directory: %w", err)
 	}
+
 	var lockFallback func() error
 	if opt.Owner != nil {
 		lockFallback = opt.Owner.Lock
@@ -131,10 +134,12 @@ func Open(ctx context.Context, dir string, opt Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if isPartlyRestored(dir) {
 		_ = durable.Release(lock) // nothing was written
 		return nil, fmt.Errorf("%s holds an interrupted restore: run 'workmanager restore' again, or empty the directory to start without the backup", dir)
 	}
+
 	s := newStore(dir, lock, opt)
 	if err := s.open(ctx); err != nil {
 		_ = s.closeFiles() // the error that matters is err
@@ -251,23 +256,27 @@ func (s *Store) inspect(ctx context.Context, path string) (version int, err erro
 	}
 	defer db.Close()
 	db.SetMaxOpenConns(1)
+
 	scan := func(query string, to any) {
 		if err == nil {
 			err = db.QueryRowContext(ctx, query).Scan(to)
 		}
 	}
+
 	var tables, clean int
 	scan("PRAGMA user_version", &version)
 	scan("SELECT count(*) FROM sqlite_schema", &tables)
 	if err != nil {
 		return 0, wrapOpenError(path, err)
 	}
+
 	if version > len(migrations.Steps()) {
 		return 0, fmt.Errorf("database %s has schema %d, this release knows up to %d: start the newer release that wrote it, or restore an older backup", path, version, len(migrations.Steps()))
 	}
 	if version == 0 {
 		return 0, nil
 	}
+
 	verdict := "ok"
 	scan("SELECT coalesce((SELECT v FROM meta WHERE k = 'clean'), 0)", &clean) // the key is absent if the node was killed before committing its first boot
 	if clean == 0 && err == nil {
@@ -283,6 +292,7 @@ func (s *Store) inspect(ctx context.Context, path string) (version int, err erro
 	if err == nil && verdict != "ok" {
 		err = fmt.Errorf("%w: %s", errCheck, verdict)
 	}
+
 	if err == nil {
 		err = s.unmarkDamaged()
 	}
@@ -349,11 +359,13 @@ func (w *writer) newBoot(ctx context.Context) error {
 	if _, err := rand.Read(ticketKey[:]); err != nil {
 		return fmt.Errorf("generate the ticket key: %w", err)
 	}
+
 	tx, err := w.db.conn.BeginTx(ctx, nil)
 	if err != nil {
 		return fmt.Errorf("commit boot: %w", err)
 	}
 	defer tx.Rollback() //nolint:errcheck // does nothing after the commit
+
 	var node string
 	err = tx.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'node'").Scan(&node)
 	switch {
@@ -365,6 +377,7 @@ func (w *writer) newBoot(ctx context.Context) error {
 	if node != s.opt.Node {
 		return fmt.Errorf("data directory %s belongs to node %q, this is node %q: give the right --name or another --data-dir", s.dir, node, s.opt.Node)
 	}
+
 	for _, q := range []struct {
 		sql  string
 		args []any
@@ -384,6 +397,7 @@ func (w *writer) newBoot(ctx context.Context) error {
 	if err := tx.Commit(); err != nil {
 		return fmt.Errorf("commit boot: %w", err)
 	}
+
 	var id []byte
 	if err := w.db.conn.QueryRowContext(ctx, "SELECT v FROM meta WHERE k = 'store_id'").Scan(&id); err != nil {
 		return fmt.Errorf("read store id: %w", err)
@@ -401,21 +415,25 @@ func (s *core) Boot() jobs.ID { return s.boot }
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if err := s.checkOwner(); err != nil { // leave the connections open: closing one would checkpoint and delete the WAL
 		return errors.Join(err, durable.Release(s.lock))
 	}
+
 	var err error
 	if s.w.db.conn != nil && s.Err() == nil {
 		// Checkpoint explicitly, because SQLite's own checkpoint on close does not report a failed fsync.
 		s.w.wal.truncate(context.Background())
 		err = s.Err()
 	}
+
 	// If the database has left its path, a write would leave frames in a WAL beside another database.
 	isClean := s.Err() == nil && !s.needsCheck.Load() && s.location.checkNow() == nil
 	if s.w.db.conn != nil && isClean {
 		_, err = s.w.db.conn.ExecContext(context.Background(), "UPDATE meta SET v = 1 WHERE k = 'clean'")
 		err = translateError("mark the store closed", err)
 	}
+
 	return errors.Join(err, s.closeFiles())
 }
 
@@ -427,6 +445,7 @@ func (s *Store) closeFiles() error {
 	if s.read != nil {
 		errs = append(errs, s.read.Close())
 	}
+
 	for _, stmt := range s.w.db.prepared {
 		errs = append(errs, stmt.Close())
 	}
@@ -439,6 +458,7 @@ func (s *Store) closeFiles() error {
 	if s.w.grower.file != nil { // last, since it drops SQLite's POSIX locks
 		errs = append(errs, s.w.grower.file.Close())
 	}
+
 	return errors.Join(append(errs, durable.Release(s.lock))...)
 }
 

@@ -156,11 +156,13 @@ func (w *taskWriter) edit(n int64) (*cachedTask, error) {
 		}
 		return t, nil
 	}
+
 	if l := w.leased.getByN(n); l != nil {
 		t := l.task
 		w.add(&t)
 		return &t, nil
 	}
+
 	t, err := scanCachedTask(w.db.row(taskSQL, n))
 	if err == sql.ErrNoRows {
 		return nil, nil
@@ -168,6 +170,7 @@ func (w *taskWriter) edit(n int64) (*cachedTask, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	w.add(t)
 	return t, nil
 }
@@ -226,6 +229,7 @@ func (w *taskWriter) insert(t *cachedTask, action []byte) error {
 	if len(action) <= maxCachedAction {
 		t.action = bytes.Clone(action) // the caller's bytes may be part of a large buffer
 	}
+
 	w.add(t)
 	w.lastTask = max(w.lastTask, t.n)
 	if err := w.enterPhase(t, jobs.Over, member{}); err != nil {
@@ -234,6 +238,7 @@ func (w *taskWriter) insert(t *cachedTask, action []byte) error {
 	if err := w.release.raiseNeededProtocol(w.db, &t.taskRow); err != nil {
 		return err
 	}
+
 	if bytes.Equal(action, t.plainAction()) {
 		return nil
 	}
@@ -245,6 +250,7 @@ func (w *taskWriter) save(t *taskRow) error {
 	if err := w.release.raiseNeededProtocol(w.db, t); err != nil { // a merge may have copied in the options of another submission
 		return err
 	}
+
 	c, err := w.edit(t.n)
 	if err != nil {
 		return err
@@ -252,6 +258,7 @@ func (w *taskWriter) save(t *taskRow) error {
 	if c == nil {
 		return fmt.Errorf("save a program job: row %d has no task", t.n)
 	}
+
 	c.unsaved |= leaseChanged
 	if c.Needs != t.Needs || c.Output.Size != t.Output.Size || !bytes.Equal(c.output, t.output) {
 		c.unsaved |= taskChanged
@@ -259,12 +266,14 @@ func (w *taskWriter) save(t *taskRow) error {
 	if isOwnChange := t.Revision > c.Revision && t.By == w.opt.Node; isOwnChange && t.Phase != jobs.Leased {
 		w.kinds.edit(c.kind).ended.Count(&c.Task, &t.Task)
 	}
+
 	input, oldPhase, oldMember := c.Input, c.Phase, c.member()
 	c.Task, c.output = t.Task, t.output
 	c.Input = input
 	if isRetried := oldPhase == jobs.Over && c.Phase == jobs.Ready; isRetried {
 		c.ReadyAt = w.clock.now()
 	}
+
 	c.normalize()
 	return w.enterPhase(c, oldPhase, oldMember)
 }
@@ -299,15 +308,18 @@ func (w *taskWriter) unhold(m *member, kind string, turn int64) error {
 	if err := w.members.activate(m); err != nil {
 		return err
 	}
+
 	if w.fair.hasLanes(kind) {
 		if _, err := w.edit(m.n); err != nil {
 			return err
 		}
 	}
+
 	t := w.byN[m.n]
 	if t == nil {
 		return w.db.exec(unholdSQL, turn, w.clock.now().Format(time.RFC3339Nano), m.n)
 	}
+
 	t.Phase = jobs.Ready
 	t.ReadyAt = w.clock.now()
 	t.newTurn = turn
@@ -387,10 +399,12 @@ func (w *taskWriter) insertTasks(tasks []*cachedTask) (err error) {
 			t.newTurn = 0
 			t.groupKey = t.Group.Key
 		}
+
 		if err := w.db.exec(insertTasksSQL(len(group)), args...); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -401,9 +415,11 @@ func (w *taskWriter) updateTask(t *cachedTask) error {
 	if err != nil {
 		return err
 	}
+
 	if oldBytes-t.storedBytes >= minReclaimedBytes {
 		return w.reinsertTask(t)
 	}
+
 	if t.groupKey != t.Group.Key { // a merge has changed the group
 		t.groupKey = t.Group.Key
 		if err := w.db.exec(setGroupSQL, t.n, textIf(t.groupKey != "", t.groupKey)); err != nil {
@@ -415,12 +431,14 @@ func (w *taskWriter) updateTask(t *cachedTask) error {
 			return err
 		}
 	}
+
 	if turn := t.newTurn; turn != 0 {
 		t.newTurn = 0
 		if err := w.db.exec(updateTurnSQL, append(args, turn)...); err != nil || t.unsaved == leaseChanged {
 			return err
 		}
 	}
+
 	if t.unsaved == leaseChanged {
 		return w.db.update(w.db.stmts.updateLease, 1, args...)
 	}
@@ -466,9 +484,11 @@ func (w *taskWriter) prepare() error {
 	if len(w.order) == 0 {
 		return nil
 	}
+
 	if err := w.flush(); err != nil {
 		return err
 	}
+
 	for _, t := range w.order {
 		if t.isDeleted || t.Phase != jobs.Leased {
 			continue
@@ -481,6 +501,7 @@ func (w *taskWriter) prepare() error {
 			w.toCache = append(w.toCache, &cachedLease{r, *t})
 		}
 	}
+
 	w.leased.remove(w.order)
 	w.release.prepare()
 	return nil

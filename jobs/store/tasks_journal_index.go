@@ -64,12 +64,14 @@ func (s *TaskTable) UpdateIndex(ctx context.Context, u IndexUpdate) error {
 		if err := w.index.indexJobs(&u); err != nil {
 			return err
 		}
+
 		for run, launch := range u.Launches {
 			text, _ := json.Marshal(launch) // encoding strings never fails
 			if err := w.db.exec(saveLaunchSQL, "", run, text); err != nil {
 				return err
 			}
 		}
+
 		for segment, cursor := range u.Cursors {
 			if err := w.index.saveCursor(segment, cursor); err != nil {
 				return err
@@ -77,6 +79,7 @@ func (s *TaskTable) UpdateIndex(ctx context.Context, u IndexUpdate) error {
 		}
 		return nil
 	})
+
 	if err == nil {
 		s.tryScrub()
 	}
@@ -130,16 +133,19 @@ func (w *indexWriter) indexJobs(u *IndexUpdate) (err error) {
 				return err
 			}
 		}
+
 		if old, ok := known[id]; ok {
 			if err := w.updateIndexed(old, func(j *IndexedJob) bool { return u.Apply(i, j) }); err != nil {
 				return err
 			}
 			continue
 		}
+
 		added = append(added, IndexedJob{})
 		if !u.Apply(i, &added[len(added)-1]) {
 			added = added[:len(added)-1]
 		}
+
 		if len(added) == indexRows {
 			if err := w.insertIndexed(added); err != nil {
 				return err
@@ -147,6 +153,7 @@ func (w *indexWriter) indexJobs(u *IndexUpdate) (err error) {
 			added = added[:0]
 		}
 	}
+
 	for one := range slices.Chunk(added, 1) {
 		if err := w.insertIndexed(one); err != nil {
 			return err
@@ -166,10 +173,12 @@ func (w *indexWriter) updateIndexed(old row, apply func(*IndexedJob) bool) error
 	if err != nil || !apply(&j) {
 		return err
 	}
+
 	r := row{job: j.Job, n: old.n}
 	if j.Job.Purged { // jobWriter.put also erases the task
 		return w.jobs.put(old, &r, false)
 	}
+
 	if err := w.jobs.deleteTask(old.n); err != nil {
 		return err
 	}
@@ -239,6 +248,7 @@ func (w *rowWriter) insertIndexed(added []IndexedJob) (int64, error) {
 			blobIf(j.Rank == jobs.Completed, j.Result[:]), textIf(j.Rank == jobs.Failed, j.Err), intIf(j.Ended(), micros(j.DoneAt)),
 			int64(w.lseq), intIf(rseqs[i] > 0, int64(rseqs[i])), j.Hash(), j.Kind, markOf(j))
 	}
+
 	stmt, err := w.db.stmt(context.Background(), insertIndexedSQL(len(added)))
 	if err != nil {
 		return 0, err
@@ -251,6 +261,7 @@ func (w *rowWriter) insertIndexed(added []IndexedJob) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	first := last - int64(len(added)-1)
 	for i := range added { // the rows of one statement get consecutive numbers
 		r := row{job: added[i].Job, n: first + int64(i), lseq: firstLSeq + jobs.LSeq(i), rseq: rseqs[i]}
@@ -299,8 +310,10 @@ func (w *indexWriter) deleteRows(numbers string, hasBlobs bool) error {
 	if err := w.tasks.flush(); err != nil {
 		return err
 	}
+
 	w.rows.lseq++ // give this purge a new lseq, because a scrub runs only if the lseq of the last purge has risen
 	w.rows.purging = true
+
 	var lastEnd int64
 	var erased []int64 // rows that need eraseTask, because they have blobs or may be cached
 	var t taskRow
@@ -311,6 +324,7 @@ func (w *indexWriter) deleteRows(numbers string, hasBlobs bool) error {
 		if err := r.Scan(&t.n, &id, &j.Kind, &j.Rank, &rseq, &t.tally, &t.Output.Size); err != nil {
 			return err
 		}
+
 		lastEnd = max(lastEnd, rseq)
 		w.kinds.count(&j, &jobs.Job{})
 		w.rows.evictRow(jobs.ID(id))
@@ -318,6 +332,7 @@ func (w *indexWriter) deleteRows(numbers string, hasBlobs bool) error {
 			gone := jobs.Job{ID: jobs.ID(id), Kind: j.Kind, Rank: jobs.Cancelled, Purged: true}
 			w.rows.changed = append(w.rows.changed, jobs.Changed{Row: jobs.Row{Job: gone, LSeq: w.rows.lseq}})
 		}
+
 		if hasBlobs || j.Rank == jobs.Open {
 			erased = append(erased, t.n)
 		} else {
@@ -328,6 +343,7 @@ func (w *indexWriter) deleteRows(numbers string, hasBlobs bool) error {
 	if err != nil {
 		return err
 	}
+
 	for _, n := range erased {
 		if err := w.jobs.eraseTask(n); err != nil {
 			return err
@@ -338,6 +354,7 @@ func (w *indexWriter) deleteRows(numbers string, hasBlobs bool) error {
 			return err
 		}
 	}
+
 	return w.rows.saveHighWaterMarks(lastEnd)
 }
 

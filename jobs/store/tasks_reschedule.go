@@ -34,6 +34,7 @@ func (w *jobWriter) reschedule(r row, from jobs.Waiting, at time.Time) (jobs.Out
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
+
 	if from != "" && t.Waiting() != from {
 		return jobs.Outcome{Job: r.job, Err: jobs.Errorf(jobs.CodeConflict, "job %s is no longer %s", r.job.ID, from)}, nil
 	}
@@ -41,10 +42,12 @@ func (w *jobWriter) reschedule(r row, from jobs.Waiting, at time.Time) (jobs.Out
 	if refusal := CheckReschedule(&r.job, &t.Task, delay); refusal != nil {
 		return jobs.Outcome{Job: r.job, Err: refusal}, nil
 	}
+
 	if !t.IsDelayed() {
 		r, err = w.renumber(r)
 		return jobs.Outcome{Job: r.job, LSeq: r.lseq}, err
 	}
+
 	now := w.clock.now()
 	if delay <= 0 {
 		at = now
@@ -52,6 +55,7 @@ func (w *jobWriter) reschedule(r row, from jobs.Waiting, at time.Time) (jobs.Out
 		at = now.Add(delay)
 	}
 	t.Task = t.Reschedule(now, at)
+
 	// The revision must rise even for a job that never ran: between equal revisions, a merge prefers the earlier start.
 	if err := w.tasks.saveAndReplicate(&t); err != nil {
 		return jobs.Outcome{}, err
@@ -59,6 +63,7 @@ func (w *jobWriter) reschedule(r row, from jobs.Waiting, at time.Time) (jobs.Out
 	if err := w.replicateTasks(); err != nil { // done immediately, because the caller needs the new lseq
 		return jobs.Outcome{}, err
 	}
+
 	r, _, err = w.rows.get(r.job.ID)
 	return jobs.Outcome{Job: r.job, LSeq: r.lseq}, err
 }
@@ -82,5 +87,6 @@ func CheckReschedule(j *jobs.Job, t *jobs.Task, delay time.Duration) error {
 	default:
 		state = "already due"
 	}
+
 	return jobs.Errorf(jobs.CodeConflict, "job %s is %s; only a scheduled, snoozed or retrying job can be rescheduled", j.ID, state)
 }

@@ -93,11 +93,13 @@ func (w *intakeWriter) submitPending() error {
 	todo := w.submissions
 	w.submissions = todo[:0]
 	defer clear(todo)
+
 	for group := range slices.Chunk(todo, maxInsertRows) {
 		stored, err := w.submitNew(group)
 		if err != nil {
 			return err
 		}
+
 		for _, s := range group[stored:] {
 			if s.followsRefusal() {
 				*s.out = jobs.Outcome{Job: *s.job, Err: jobs.ErrEarlierRefused(s.order.Group.Key)}
@@ -109,6 +111,7 @@ func (w *intakeWriter) submitPending() error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -122,9 +125,11 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 		}
 		rows[i].job = s.job.Born(w.opt.Node, w.rows.stamp(), nil)
 	}
+
 	if areNew, err := w.rows.insertProgramRows(rows); !areNew || err != nil {
 		return 0, err
 	}
+
 	for i, s := range group {
 		refusal, err := w.checkLimits(s.order, s.job, s.purpose)
 		if err != nil {
@@ -133,11 +138,13 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 		if refusal != nil {
 			return i, w.rows.dropRows()
 		}
+
 		*s.out, err = w.addTask(s.order, &rows[i], s.action, s.handOff)
 		if err != nil {
 			return i, err
 		}
 	}
+
 	return len(group), nil
 }
 
@@ -148,10 +155,12 @@ func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, p space.
 			return out, err
 		}
 	}
+
 	refusal, err := w.checkLimits(o, &j, p)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
+
 	if refusal == nil {
 		rows := []row{{job: j.Born(w.opt.Node, w.rows.stamp(), nil)}}
 		isNew, err := w.rows.insertProgramRows(rows)
@@ -162,6 +171,7 @@ func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, p space.
 			return w.addTask(o, &rows[0], action, nil)
 		}
 	}
+
 	if out, done, err := w.submitDuplicate(o, j, action); done || err != nil {
 		return out, err
 	}
@@ -194,9 +204,11 @@ func (w *intakeWriter) submitDuplicate(o *jobs.Order, j jobs.Job, action []byte)
 	if out, done, err := w.submitParked(o, j, action, old, found); done || err != nil || !found {
 		return out, done, err
 	}
+
 	if old, err = w.jobs.renumber(old); err != nil {
 		return out, false, err
 	}
+
 	out = duplicateOutcome(old, &j)
 	if out.Err == nil {
 		err = errors.Join(w.updateNeeds(o, old), w.refs.keepInputs(old, uploadsOf(o), false))
@@ -220,9 +232,11 @@ func (w *intakeWriter) submitParked(o *jobs.Order, j jobs.Job, action []byte, ol
 		}
 		return out, false, err
 	}
+
 	if !old.job.Missing || old.job.V1 != j.V1 {
 		return out, false, nil
 	}
+
 	brief := jobs.NewBrief(o, action)
 	if err := brief.Read(); err != nil {
 		return out, false, err
@@ -231,6 +245,7 @@ func (w *intakeWriter) submitParked(o *jobs.Order, j jobs.Job, action []byte, ol
 	if brief.Group, err = w.members.assignPlace(j.Owner, o.Group, micros(now)); err != nil {
 		return out, false, err
 	}
+
 	resent, _ := old.job.Resend(now)
 	full := jobs.Row{Job: resent, Ext: old.ext, Brief: brief}
 	for _, u := range uploadsOf(o) { // applyVersion adds the references
@@ -241,6 +256,7 @@ func (w *intakeWriter) submitParked(o *jobs.Order, j jobs.Job, action []byte, ol
 	if err := w.merge.applyVersion(old, &jobs.Row{Job: old.job}, full, jobs.Arrival{Row: full, Changed: true}, jobs.ID{}); err != nil {
 		return out, false, err
 	}
+
 	r, _, err := w.rows.get(j.ID)
 	if out = (jobs.Outcome{Job: r.job, LSeq: r.lseq}); err == nil {
 		out.Ticket, err = w.leases.leaseTo(o, r)
@@ -253,6 +269,7 @@ func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte, h *HandOff)
 	if err := w.jobs.keepRow(r); err != nil {
 		return jobs.Outcome{}, err
 	}
+
 	j := &r.job
 	t := &cachedTask{id: j.ID, created: micros(r.job.CreatedAt), name: toValidUTF8(o.Name), taskRow: taskRow{
 		Task: newTask(o),
@@ -264,6 +281,7 @@ func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte, h *HandOff)
 	if t.Group, err = w.members.assignPlace(j.Owner, o.Group, t.created); err != nil {
 		return jobs.Outcome{}, err
 	}
+
 	ticket := ""
 	now := w.clock.now()
 	t.RunAt, t.MaxBackoff = o.StartAfter(now), o.MaxBackoff
@@ -277,6 +295,7 @@ func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte, h *HandOff)
 	if h != nil {
 		w.handOff(h, r, t, action)
 	}
+
 	if t.tally, err = w.tallies.addJob(&r.job, &t.Task); err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -288,6 +307,7 @@ func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte, h *HandOff)
 			return jobs.Outcome{}, err
 		}
 	}
+
 	w.parked.markForRecheck(j.ID)
 	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.tasks.attachBriefToLastChange(r)
 }

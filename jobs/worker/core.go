@@ -75,6 +75,7 @@ func (c *core) run(stopping <-chan struct{}) {
 			c.w.log.Debug("cannot lower the priority of a computing thread", "err", err)
 		}
 	}
+
 	c.meter.begin(c.w.cfg.Now())
 	for {
 		select {
@@ -84,6 +85,7 @@ func (c *core) run(stopping <-chan struct{}) {
 			return
 		default:
 		}
+
 		c.dropStopped()
 		if !c.fill() {
 			c.prepareIdle()
@@ -94,6 +96,7 @@ func (c *core) run(stopping <-chan struct{}) {
 			}
 			continue
 		}
+
 		c.advance()
 		c.publish()
 	}
@@ -114,6 +117,7 @@ func (c *core) fill() bool {
 			c.shareChains(active / 2)
 		}
 	}
+
 	for c.next < len(c.pending) {
 		h := c.pending[c.next]
 		// No lock is needed to read h.reached: while this core has the lease, only this goroutine writes the field.
@@ -125,6 +129,7 @@ func (c *core) fill() bool {
 		c.hasCheckpoints = c.hasCheckpoints || h.nextCheckpoint != 0
 		c.next++
 	}
+
 	return c.exec.Active() > 0 || len(c.pending) > 0
 }
 
@@ -176,6 +181,7 @@ func (c *core) recordCheckpoints(e *hashchain.Executor[*heldLease]) uint64 {
 	if !c.hasCheckpoints {
 		return steps
 	}
+
 	more := false
 	for ch := range e.All() {
 		h := ch.Tag
@@ -190,11 +196,13 @@ func (c *core) recordCheckpoints(e *hashchain.Executor[*heldLease]) uint64 {
 			c.w.log.Error("a chain went past a checkpoint to keep", "job", h.lease.ID, "at", h.nextCheckpoint, "done", ch.Done)
 			h.nextCheckpoint = 0
 		}
+
 		if h.nextCheckpoint != 0 {
 			more = true
 			steps = min(steps, h.nextCheckpoint-ch.Done)
 		}
 	}
+
 	if e == c.exec {
 		c.hasCheckpoints = more
 	}
@@ -210,6 +218,7 @@ func (c *core) isolate() (hashes uint64) {
 		n, reason := c.tryAdvance(c.isolated)
 		hashes += n
 		ended := c.isolated.Done()
+
 		switch {
 		case reason != "":
 			c.isolated.Remove(ch.Tag)
@@ -221,6 +230,7 @@ func (c *core) isolate() (hashes uint64) {
 			c.exec.Add(ch)
 		}
 	}
+
 	return hashes
 }
 
@@ -231,6 +241,7 @@ func (c *core) publish() {
 	if len(ended) == 0 && c.unpublished < publishHashes {
 		return
 	}
+
 	c.mu.Lock()
 	rate := c.chainRate()
 	for _, ch := range ended {
@@ -238,16 +249,19 @@ func (c *core) publish() {
 		h.ended = true
 		c.out = append(c.out, pendingReport{heldLease: h, kind: jobs.ReportValue, reached: progress(ch), rate: rate, kept: h.kept, keptFrom: h.keptFrom})
 	}
+
 	if c.unpublished >= publishHashes {
 		c.unpublished = 0
 		for ch := range c.exec.All() {
 			ch.Tag.reached, ch.Tag.rate = progress(ch), rate
 		}
 	}
+
 	c.recountLoad()
 	_, most := c.w.batchLimits()
 	many := len(c.out) >= most
 	c.mu.Unlock()
+
 	if len(ended) > 0 {
 		notify(c.w.hasReports)
 	}
@@ -302,8 +316,10 @@ func (c *core) dropStopped() {
 	if !c.hasStops.Load() {
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, h := range c.stop {
 		if _, ok := c.exec.Remove(h); ok {
 			continue
@@ -312,6 +328,7 @@ func (c *core) dropStopped() {
 			c.pending = slices.Delete(c.pending, c.next+i, c.next+i+1)
 		}
 	}
+
 	clear(c.stop)
 	c.stop = c.stop[:0]
 	c.hasStops.Store(false)
@@ -386,10 +403,12 @@ func (m *meter) end(now func() time.Time) (rate float64, ok bool) {
 	if hashes < meterMinHashes || from.IsZero() {
 		return 0, false
 	}
+
 	took := now().Sub(from)
 	if took <= 0 {
 		return 0, false
 	}
+
 	seen := float64(hashes) / took.Seconds()
 	if m.rate == 0 {
 		m.rate = seen

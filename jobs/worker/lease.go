@@ -28,14 +28,17 @@ func (w *worker) leaseLoop(ctx context.Context) error {
 			w.log.Warn("cut off for too long", "timeout", w.cfg.CutoffTimeout)
 			return ErrCutOff
 		}
+
 		if !room {
 			w.pause(ctx, capacityCheckInterval)
 			continue
 		}
+
 		calledAt := w.cfg.Now()
 		leases, err := w.src.Lease(ctx, w.identity(), capacity)
 		// Add the leases even if ctx has ended meanwhile: they were granted to this worker, which must release them.
 		w.add(leases)
+
 		switch {
 		case err == nil:
 			w.recordCall(true)
@@ -44,6 +47,7 @@ func (w *worker) leaseLoop(ctx context.Context) error {
 			if retry.recordSuccess() {
 				w.log.Info("leasing works again")
 			}
+
 			if len(leases) > 0 || w.cfg.Now().Sub(calledAt) >= minRetry {
 				emptyCalls = 0
 			} else if emptyCalls++; emptyCalls > maxEmptyCalls {
@@ -54,12 +58,14 @@ func (w *worker) leaseLoop(ctx context.Context) error {
 			w.mu.Lock()
 			w.mustReport = true
 			w.mu.Unlock()
+
 			if retry.recordFailure() {
 				w.log.Warn("leasing failed, trying again", "err", err)
 			}
 			_ = ctxtime.Sleep(ctx, retry.next())
 		}
 	}
+
 	return nil
 }
 
@@ -130,15 +136,18 @@ func (w *worker) add(leases []jobs.Lease) {
 	if len(leases) == 0 {
 		return
 	}
+
 	var block []heldLease // leases are allocated in blocks; a small block keeps one long chain from pinning much memory
 	var bad []pendingReport
 	now := w.cfg.Now()
+
 	w.mu.Lock()
 	w.idleFrom = time.Time{}
 	for i, l := range leases {
 		if w.reuseLease(l) {
 			continue
 		}
+
 		if len(block) == 0 {
 			block = make([]heldLease, min(64, len(leases)-i))
 		}
@@ -147,6 +156,7 @@ func (w *worker) add(leases []jobs.Lease) {
 		*h = heldLease{lease: l, since: now, at: len(w.all), reached: l.Start, keptFrom: jobs.RungsBy(l.Iterations, int(l.Keep), l.Start.Done)}
 		h.findNextCheckpoint()
 		w.all, w.byJob[l.ID] = append(w.all, h), h
+
 		if l.Start.Done < 1 || l.Start.Done > l.Iterations {
 			// No correct value can be computed from this start position, and a retry would start there too.
 			reason := fmt.Sprintf("lease starts at %d of %d iterations", l.Start.Done, l.Iterations)
@@ -154,12 +164,15 @@ func (w *worker) add(leases []jobs.Lease) {
 			bad = append(bad, pendingReport{heldLease: h, kind: jobs.ReportFailure, err: reason})
 			continue
 		}
+
 		w.ready = append(w.ready, h)
 		w.work = w.work.Add(h.remaining())
 	}
+
 	w.waiting.Store(int64(len(w.ready)))
 	w.wake(len(leases))
 	w.mu.Unlock()
+
 	if len(bad) > 0 {
 		w.cores[0].queueReports(bad...)
 	}
@@ -174,16 +187,19 @@ func (w *worker) reuseLease(l jobs.Lease) bool {
 	if h == nil || h.lease.V1 != l.V1 || h.lease.Iterations != l.Iterations {
 		return false
 	}
+
 	if c := h.core; c != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 	}
+
 	if l.Start.Done > h.reached.Done && !h.ended {
 		return false
 	}
 	if l.Start.Done < h.lease.Start.Done { // the old lease's start may have been rolled back
 		return false
 	}
+
 	// The job's reports now use the new lease. If the job has already ended, its final report is being sent, and
 	// nothing remains to compute.
 	h.lease.LeaseRef = l.LeaseRef

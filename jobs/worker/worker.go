@@ -225,6 +225,7 @@ func newWorker(cfg Config, src Source) *worker {
 	if cfg.advance == nil {
 		cfg.advance = (*hashchain.Executor[*heldLease]).Advance
 	}
+
 	w := &worker{
 		cfg: cfg, src: src, log: cfg.Log.With("worker", cfg.Name),
 		leaseRand:     rand.New(rand.NewPCG(cfg.Rand.Uint64(), cfg.Rand.Uint64())),
@@ -240,6 +241,7 @@ func newWorker(cfg Config, src Source) *worker {
 	}
 	w.director, _ = src.(Director)
 	w.suspect, _ = src.(Suspect)
+
 	if cfg.Measure {
 		var rates []any
 		for _, k := range hashchain.Calibrate() {
@@ -249,21 +251,25 @@ func newWorker(cfg Config, src Source) *worker {
 		}
 		w.log.Info("measured the kernels", slog.Group("hashes_per_second", rates...))
 	}
+
 	for range cfg.Cores {
 		w.cores = append(w.cores, newCore(w))
 	}
 	w.kernel = hashchain.Choice(w.cores[0].lanes)
+
 	if cfg.Measure {
 		rate := measure(w.cores[0].lanes)
 		for _, c := range w.cores {
 			c.rate, c.meter.rate = rate, rate
 		}
 	}
+
 	for _, k := range hashchain.Kernels() {
 		if k.Wrong {
 			w.log.Error("kernel gave a wrong value and is switched off", "kernel", k.Name)
 		}
 	}
+
 	return w
 }
 

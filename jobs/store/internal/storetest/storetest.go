@@ -22,11 +22,13 @@ func Open(tb testing.TB, dir string, opt store.Options) *store.Store {
 	if opt.Node == "" {
 		opt.Node = "a"
 	}
+
 	dbtest.Init(tb, dir)
 	s, err := store.Open(context.Background(), dir, opt)
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run(ctx) }()
@@ -37,6 +39,7 @@ func Open(tb testing.TB, dir string, opt store.Options) *store.Store {
 		}
 		_ = s.Close() // Close fails in tests that inject disk faults
 	})
+
 	return s
 }
 
@@ -68,6 +71,7 @@ func AllJobs(tb testing.TB, s *store.Store) map[jobs.ID]jobs.Job {
 		if err != nil {
 			tb.Fatalf("List(%+v) = %v", q, err)
 		}
+
 		for _, r := range page {
 			j := r.Job
 			if _, twice := rows[j.ID]; twice {
@@ -76,6 +80,7 @@ func AllJobs(tb testing.TB, s *store.Store) map[jobs.ID]jobs.Job {
 			if j.Rungs != "" {
 				tb.Errorf("List(%+v): job %v brought %d kept checkpoints, a page leaves them on the disk", q, j.ID, j.Rungs.Len())
 			}
+
 			if j.Keep > 0 {
 				whole, found, err := s.Job(context.Background(), j.ID)
 				if err != nil || !found {
@@ -88,6 +93,7 @@ func AllJobs(tb testing.TB, s *store.Store) map[jobs.ID]jobs.Job {
 			}
 			rows[j.ID] = j
 		}
+
 		if !more {
 			return rows
 		}
