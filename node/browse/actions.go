@@ -50,6 +50,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	if err := b.checkBehind(ctx, a, ids, q); err != nil {
 		return api.Action{}, err
 	}
+
 	if q.Filter != nil {
 		own, visible := q.Filter.For(ctx)
 		q.Filter = &own
@@ -57,6 +58,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 			q.Filter = nil // the action has no IDs either, and so no jobs
 		}
 	}
+
 	var stopped []jobs.LiveRun // the live runs that the action cancels
 	stopsRuns := a.endsJobs() && q.Filter != nil && q.State == ""
 	if stopsRuns {
@@ -65,6 +67,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 			return api.Action{}, err
 		}
 	}
+
 	if f := q.Filter; f != nil {
 		q.State = cmp.Or(q.State, map[string]jobs.State{api.DoRetry: jobs.StateFailed, api.DoCancel: jobs.StateOpen}[req.Do])
 		f.Exhaustive, q.Limit = true, actionPageSize
@@ -72,6 +75,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		if err != nil {
 			return api.Action{}, err
 		}
+
 		t, err := inSlot(ctx, b, f.Cost(), func() (jobs.Totals, error) { return b.rowTotals(ctx, *f) })
 		if err != nil {
 			return api.Action{}, err
@@ -79,6 +83,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		a.Jobs = t.Of(q.State)
 		f.Until = until // after the count, which would otherwise read every row
 	}
+
 	stableCount := a.Jobs // excludes the jobs of live runs, whose number keeps changing
 	for _, r := range stopped {
 		a.Runs, a.Unsubmitted, stableCount = a.Runs+1, a.Unsubmitted+r.Unsubmitted, stableCount-r.Rows.Of(q.State)
@@ -86,9 +91,11 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	if req.Expect != nil && stableCount > *req.Expect {
 		return api.Action{}, jobs.Errorf(jobs.CodeConflict, "the selection has %s now, expected %s: nothing was changed; review the jobs and try again", jobs.Plural(a.Jobs, "job"), jobs.Commas(*req.Expect))
 	}
+
 	if stopsRuns && !req.DryRun {
 		b.Tasks.Runs.CancelRuns(context.WithoutCancel(ctx), *q.Filter)
 	}
+
 	if req.DryRun {
 		readsJobs := a.Do == api.DoPurge || a.Do == api.DoRetry
 		cost := jobs.CostLookup
@@ -101,13 +108,16 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		}
 		a.WouldChange = &n
 	}
+
 	if a.Ended = req.DryRun || a.Jobs == 0; a.Ended {
 		return a.Action, nil
 	}
+
 	a.ID = rand.Text()
 	ended := make(chan error, 1)
 	err = b.start(a, func() {
 		err := b.apply(context.WithoutCancel(ctx), a, ids, q)
+
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if a.Ended = true; err != nil {
@@ -121,6 +131,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	if err != nil {
 		return api.Action{}, err
 	}
+
 	select {
 	case err := <-ended:
 		needsPeer := req.Do == api.DoReschedule && jobs.CodeOf(err) == jobs.CodeUnavailable
@@ -171,6 +182,7 @@ func (b *Browser) isStopping() bool {
 func (b *Browser) start(a *action, run func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	own, running := 0, 0
 	for _, other := range b.actions {
 		if other.owner != a.owner {
@@ -181,17 +193,20 @@ func (b *Browser) start(a *action, run func()) error {
 			running++
 		}
 	}
+
 	if b.isStopping() {
 		return errStopping
 	}
 	if running >= maxRunningActions {
 		return jobs.Errorf(jobs.CodeLimited, "you have reached the limit of %d concurrent actions; wait until an action has finished", running).Retry(actionWait)
 	}
+
 	// Forget the caller's oldest ended action. There is one, because the share is larger than maxRunningActions.
 	if own >= maxActions.Share(a.owner) {
 		i := slices.IndexFunc(b.actions, func(other *action) bool { return other.Ended && other.owner == a.owner })
 		b.actions = slices.Delete(b.actions, i, i+1)
 	}
+
 	b.actions = append(b.actions, a)
 	b.running.Go(run)
 	return nil
@@ -201,6 +216,7 @@ func (b *Browser) apply(ctx context.Context, a *action, ids []jobs.ID, q jobs.Li
 	if q.Filter == nil {
 		return b.applyByID(ctx, a, ids)
 	}
+
 	visit := func(page []jobs.View) error {
 		var changeable []jobs.ID
 		for i := range page {
@@ -214,6 +230,7 @@ func (b *Browser) apply(ctx context.Context, a *action, ids []jobs.ID, q jobs.Li
 		}
 		return b.applyPage(ctx, a, changeable)
 	}
+
 	if a.endsJobs() && includesOpenJobs(q.State) {
 		return b.eachPageToCancel(ctx, q, visit)
 	}
@@ -312,6 +329,7 @@ func (b *Browser) applyCommit(ctx context.Context, a *action, ids []jobs.ID) (er
 	default:
 		out, err = b.Queue.Cancel(ctx, ids, a.Do == api.DoPurge, jobs.AckDefault)
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, o := range out {
@@ -333,6 +351,7 @@ func (b *Browser) retry(ctx context.Context, ids []jobs.ID) ([]jobs.Outcome, err
 	if err != nil {
 		return nil, err
 	}
+
 	var refused []jobs.Outcome
 	ids = slices.DeleteFunc(slices.Clone(ids), func(id jobs.ID) bool {
 		if !tasks[id].IsLocalOnly() {
@@ -345,6 +364,7 @@ func (b *Browser) retry(ctx context.Context, ids []jobs.ID) ([]jobs.Outcome, err
 		refused = append(refused, jobs.Outcome{Err: jobs.ErrLocalOnly(id)})
 		return true
 	})
+
 	if len(ids) == 0 {
 		return refused, nil
 	}
@@ -363,10 +383,12 @@ func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
 	if err == nil {
 		return a, nil
 	}
+
 	body, err := b.Commit.Pair.Query(ctx, actionTopic, jobs.Clip(id))
 	if jobs.CodeOf(err) == jobs.CodeNotFound {
 		return a, errNoAction
 	}
+
 	if err == nil {
 		defer body.Close() //nolint:errcheck // read-only
 		err = json.NewDecoder(body).Decode(&a)

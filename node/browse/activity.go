@@ -66,6 +66,7 @@ func (b *Browser) nextDelayed(ctx context.Context, f jobs.Filter, phase jobs.Pha
 	if b.Store.TaskTable.Kind(f.Kind).Delayed == 0 {
 		return next, nil
 	}
+
 	var ids []jobs.ID
 	add := func(id jobs.ID, t *jobs.Task) {
 		j := api.DelayedJob{ID: id.String(), Name: t.Name, Group: t.Group.Key, RunAt: t.Due.UTC()}
@@ -75,6 +76,7 @@ func (b *Browser) nextDelayed(ctx context.Context, f jobs.Filter, phase jobs.Pha
 		next = append(next, j)
 		ids = append(ids, id)
 	}
+
 	var err error
 	if phase == jobs.Held {
 		err = b.Store.TaskTable.FirstHeld(ctx, f.Kind, f.Owner, api.MaxDelayedJobs, add)
@@ -84,6 +86,7 @@ func (b *Browser) nextDelayed(ctx context.Context, f jobs.Filter, phase jobs.Pha
 	if err != nil {
 		return nil, err
 	}
+
 	previews, err := b.Previews(ctx, ids)
 	for i, id := range ids {
 		if next[i].Name == "" {

@@ -109,10 +109,12 @@ func (b *Browser) rowTotals(ctx context.Context, f jobs.Filter) (jobs.Totals, er
 	if err != nil || !f.Plain() || t.Queued == 0 || b.Store.TaskTable.Counts().Open == 0 {
 		return t, err
 	}
+
 	if f.Owner == "" && f.Since.IsZero() {
 		t.Lease(b.Queue.LeasedChains())
 		return t, nil
 	}
+
 	f.Kind = jobs.ChainKind
 	for q := (jobs.ListQuery{State: jobs.StateLeased, Limit: actionPageSize, Filter: &f}); ; {
 		page, err := b.Queue.Jobs(ctx, q)
@@ -135,10 +137,12 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 	if !visible {
 		return api.RunList{Runs: []api.Run{}, Owners: []api.OwnerJobs{}}, nil
 	}
+
 	runs, more, err := b.groups(ctx, f, store.ByRun, limit)
 	if err != nil {
 		return api.RunList{}, err
 	}
+
 	live, err := b.Store.Browser.LiveRuns(ctx, f)
 	if err == nil {
 		runs, err = b.withLiveRuns(ctx, runs, live)
@@ -146,11 +150,13 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 	if err != nil {
 		return api.RunList{}, err
 	}
+
 	l := api.RunList{Runs: []api.Run{}, More: more || len(runs) > limit, Owners: []api.OwnerJobs{}}
 	running, err := b.Store.Browser.RunningAttempts(ctx)
 	if err != nil {
 		return l, err
 	}
+
 	for _, g := range runs[:min(len(runs), limit)] {
 		r := api.Run{Run: g.Key, Name: g.Key, Owner: g.Owner, Kinds: g.Kinds, Totals: api.Totals(g.Totals), OutputBytes: g.Bytes, StartedAt: g.BeganAt}
 		if at := strings.LastIndexByte(g.Key, '~'); at > 0 {
@@ -159,6 +165,7 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 		if r.Template, err = b.template(ctx, g.Owner, g.Key); err != nil {
 			return l, err
 		}
+
 		if g.Failed > 0 {
 			failed, err := b.Store.Browser.Latest(ctx, jobs.Filter{Owner: g.Owner, Run: g.Key}, jobs.StateFailed, sampleSize)
 			if err != nil {
@@ -166,6 +173,7 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 			}
 			r.LocalOnly = areLocalOnly(failed)
 		}
+
 		if r.Active = activeRun(&g, live); r.Active == nil && g.Of(jobs.StateOpen) == 0 {
 			r.FinishedAt = &g.LastAt
 		} else if g.Leased > 0 {
@@ -177,8 +185,10 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 			r.Overdue = min(estimate.Overdue, g.Leased)
 			r.LeftSeconds = secondsLeft(g.Totals, estimate, recent.workers)
 		}
+
 		l.Runs = append(l.Runs, r)
 	}
+
 	owners, _, err := b.groups(ctx, f, store.ByOwner, sampleSize)
 	addUnsubmitted(owners, live, func(r *jobs.LiveRun, g *store.Group) bool { return r.Owner == g.Key })
 	for _, g := range owners {
@@ -289,6 +299,7 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 	if !visible {
 		return api.KindList{Kinds: []api.Kind{}}, nil
 	}
+
 	groups, more, err := b.groups(ctx, f, store.ByKind, limit)
 	l := api.KindList{Kinds: []api.Kind{}, More: more}
 	if err != nil {
@@ -297,6 +308,7 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 	if len(groups) == 0 && selectsWholeKind(f) && f.Kind != jobs.ChainKind {
 		groups = []store.Group{{Key: f.Kind}}
 	}
+
 	programs, err := b.Store.Registry.Programs(ctx)
 	if err != nil {
 		return l, err
@@ -309,6 +321,7 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 	if err != nil {
 		return l, err
 	}
+
 	addUnsubmitted(groups, live, func(r *jobs.LiveRun, g *store.Group) bool { return r.Kind == g.Key })
 	kinds := make([]string, len(groups))
 	for i, g := range groups {
@@ -318,6 +331,7 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 	if err != nil {
 		return l, err
 	}
+
 	retrying, err := b.Store.Browser.RetryingByKind(ctx, f)
 	if err != nil {
 		return l, err
@@ -325,10 +339,12 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 	for _, r := range retrying {
 		l.Retrying += r.Jobs
 	}
+
 	recent, err := b.recentSuccessesByKind(ctx, f, groups)
 	if err != nil {
 		return l, err
 	}
+
 	mayListChains := keepUnused || b.Store.TaskTable.Counts().Total() > 0
 	chains := f.Chains() && mayListChains // hash jobs have an entry of their own
 	for _, g := range groups {
@@ -336,6 +352,7 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 		k.Retrying, k.FailedAttempts = retrying[g.Key].Jobs, retrying[g.Key].Failures
 		f.Kind = g.Key
 		k.RunSeconds = recent[g.Key].durations
+
 		p := programs.Find(g.Key)
 		if p != nil {
 			k.Program, k.Cost = p.Kind(), b.cost(ctx, mean(k.RunSeconds), p.Needs)
@@ -343,6 +360,7 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 		if err := b.addForecast(ctx, &k, f, census, recent[g.Key].workers); err != nil {
 			return l, err
 		}
+
 		k.Workers = census.Workers(g.Key, f.Owner)
 		for _, r := range live {
 			if r.Kind == g.Key {
@@ -351,10 +369,12 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 		}
 		slices.Sort(k.Workers)
 		k.Workers = slices.Compact(k.Workers)
+
 		if keepUnused || !isUnused(&k) {
 			l.Kinds = append(l.Kinds, k)
 		}
 	}
+
 	if f.Kind = jobs.ChainKind; chains {
 		var t jobs.Totals
 		if t, err = b.Totals(ctx, f); keepUnused || t.Of("") > 0 {
@@ -363,6 +383,7 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 			l.Kinds = append(l.Kinds, k)
 		}
 	}
+
 	return l, err
 }
 

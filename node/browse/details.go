@@ -30,11 +30,13 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 	if err != nil {
 		return d, err
 	}
+
 	stored := row.Brief.Stderr
 	if v.Task.Source != nil {
 		// the error is ignored here; the command "job stderr" reports a damaged log
 		stored, _ = b.Store.Blobs.StoredLog(ctx, v.ID)
 	}
+
 	t, stderr := v.Task, jobs.DecodeLog(stored).Joined()
 	d.Command = commandOf(&action)
 	d.Env = slices.Sorted(maps.Keys(action.Env))
@@ -44,6 +46,7 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 			d.Command[0] = "./" + f.Path
 		}
 	}
+
 	var launch jobs.Launch
 	if t.Tags.Run != "" {
 		if launch, err = b.Store.Browser.Launch(ctx, v.Owner, t.Tags.Run); err != nil {
@@ -52,21 +55,25 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 	}
 	d.Command[0], d.Dir, d.Stdin = cmp.Or(launch.Program, d.Command[0]), launch.Dir, stdinOf(t, launch, d.Command[1:])
 	d.StderrTail = strings.ToValidUTF8(string(stderr[max(0, len(stderr)-stderrTail):]), "\uFFFD")
+
 	inputExpires := t.InputKept || v.Rank == jobs.Failed && !t.Due.IsZero()
 	d.Input = b.describeBlob(ctx, v.ID, t.Name, t.Input, v.Rank == jobs.Open || inputExpires)
 	if inputExpires {
 		d.Input.KeptUntil = api.Instant(t.Due)
 	}
+
 	if v.Rank == jobs.Completed {
 		d.Output = b.describeBlob(ctx, v.ID, t.Tags.Output, t.Output, !t.Expired)
 		if t.Output.Size > 0 { // an empty output never expires
 			d.Output.KeptUntil = api.Instant(t.Due)
 		}
 	}
+
 	if d.Behind, err = b.countBehind(ctx, v); err != nil {
 		return d, err
 	}
 	d.BehindAtLeast = d.Behind == store.MaxHeldCount
+
 	programs, err := b.Store.Registry.Programs(ctx)
 	if p := programs.Find(v.Kind); p != nil {
 		for _, try := range t.Tries {

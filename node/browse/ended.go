@@ -19,6 +19,7 @@ func (b *Browser) Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) 
 	if err != nil {
 		return out, err
 	}
+
 	views := make([]jobs.View, len(page))
 	for i := range page {
 		views[i] = jobs.View{Job: page[i].Job, Durability: b.Commit.Durability(&page[i].Row)}
@@ -26,6 +27,7 @@ func (b *Browser) Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) 
 	if err := b.Commit.AttachTasks(ctx, views); err != nil {
 		return out, err
 	}
+
 	out.Jobs, out.Cursor = make([]api.EndedJob, 0, len(page)), cursor
 	var size int64
 	for i, v := range views {
@@ -33,6 +35,7 @@ func (b *Browser) Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) 
 		if t == nil || req.ExceptWorker != "" && len(t.Tries) > 0 && t.Tries[len(t.Tries)-1].Worker == req.ExceptWorker {
 			continue
 		}
+
 		j := api.EndedJob{Job: wire.JobOf(v), Stderr: jobs.DecodeLog(page[i].Stderr).Joined()}
 		if v.Rank == jobs.Completed && !t.Expired && t.Output.Size <= req.MaxOutputBytes && size < maxPageOutputs {
 			size += t.Output.Size
@@ -41,6 +44,7 @@ func (b *Browser) Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) 
 		}
 		out.Jobs = append(out.Jobs, j)
 	}
+
 	if req.Kind != "" {
 		out.Queued, err = b.Store.Browser.CountReady(ctx, req.Kind, owner, api.MaxQueuedCount)
 	}

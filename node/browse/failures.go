@@ -26,11 +26,13 @@ func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.F
 	if !visible {
 		return l, nil
 	}
+
 	counts, atLeast, err := b.Store.Browser.Errors(ctx, f, limit+1)
 	if err != nil {
 		return l, err
 	}
 	l.AtLeast = atLeast
+
 	byError := splitByError(counts)
 	if len(byError) > limit {
 		l.More = true
@@ -39,6 +41,7 @@ func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.F
 	if err := b.sampleErrors(ctx, f, byError); err != nil {
 		return l, err
 	}
+
 	j := judge{store: b.Store.Browser, owner: f.Owner, completed: map[string][]jobs.Task{}}
 	for _, kinds := range byError {
 		failure := api.Failure{ErrorKey: kinds[0].ErrorKey}
@@ -55,6 +58,7 @@ func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.F
 		}
 		l.Failures = append(l.Failures, failure)
 	}
+
 	return l, nil
 }
 
@@ -104,21 +108,25 @@ func addKind(failure *api.Failure, k api.KindFailure) {
 		failure.LocalOnly = k.LocalOnly
 		failure.Workers = []string{}
 	}
+
 	failure.ByKind = append(failure.ByKind, k)
 	failure.Kinds = append(failure.Kinds, k.Kind)
 	failure.Jobs += k.Jobs
 	failure.Example = cmp.Or(failure.Example, k.Example)
 	failure.ExampleError = cmp.Or(failure.ExampleError, k.ExampleError)
 	failure.LocalOnly = failure.LocalOnly && k.LocalOnly
+
 	failure.Workers = append(failure.Workers, k.Workers...)
 	slices.Sort(failure.Workers)
 	failure.Workers = slices.Compact(failure.Workers)
+
 	if k.FirstAt.Before(failure.FirstAt) {
 		failure.FirstAt = k.FirstAt
 	}
 	if k.LastAt.After(failure.LastAt) {
 		failure.LastAt = k.LastAt
 	}
+
 	blamesSeveralMachines := k.Verdict == api.VerdictMachine && len(failure.Workers) > 1
 	if k.Verdict != failure.Verdict || blamesSeveralMachines {
 		failure.Verdict = ""

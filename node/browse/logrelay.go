@@ -88,6 +88,7 @@ type liveQuery struct {
 func (r *logRelay) read(q liveQuery) (attempts []liveAttempt, age time.Duration, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	w := r.watches[q.ID]
 	if w == nil && q.IsOpen {
 		w, err = r.addWatch(q)
@@ -96,6 +97,7 @@ func (r *logRelay) read(q liveQuery) (attempts []liveAttempt, age time.Duration,
 		return nil, 0, err
 	}
 	w.expiry.Reset(watchTTL)
+
 	for _, a := range w.attempts {
 		if q.After.isPast(a.Key) {
 			continue
@@ -105,6 +107,7 @@ func (r *logRelay) read(q liveQuery) (attempts []liveAttempt, age time.Duration,
 			Key: a.Key, Stdout: chunkFrom(a.Stdout, stdout), Stderr: chunkFrom(a.Stderr, stderr), Ended: a.Ended, Silence: time.Since(a.uploadedAt),
 		})
 	}
+
 	maps.DeleteFunc(w.followers, func(_ uint32, f follower) bool { return time.Since(f.readAt) > followerTTL })
 	if f, isKnown := w.followers[q.After.Follower]; q.After.Follower != 0 && (isKnown || len(w.followers) < maxFollowers) {
 		if f.readAt = time.Now(); len(attempts) <= 1 { // a response carries only one attempt
@@ -112,6 +115,7 @@ func (r *logRelay) read(q liveQuery) (attempts []liveAttempt, age time.Duration,
 		}
 		w.followers[q.After.Follower] = f
 	}
+
 	return attempts, time.Since(w.since), nil
 }
 
@@ -173,10 +177,12 @@ func (r *logRelay) request(owner, run string) *api.LogRequest {
 func (r *logRelay) store(id jobs.ID, owner string, lease int, up *api.LogUpload) api.LogReceipt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	w := r.watches[id]
 	if w == nil || w.owner != owner {
 		return api.LogReceipt{}
 	}
+
 	a := &liveAttempt{Key: attemptKey{lease, up.Sequence}, worker: up.Worker}
 	isNew := true
 	if n := len(w.attempts); n > 0 {
@@ -190,6 +196,7 @@ func (r *logRelay) store(id jobs.ID, owner string, lease int, up *api.LogUpload)
 	if a.Key.Lease == 0 {
 		return api.LogReceipt{}
 	}
+
 	if !a.Ended && isContiguous(&a.Stdout, &up.Stdout) && isContiguous(&a.Stderr, &up.Stderr) {
 		if isNew {
 			w.attempts = append(slices.Delete(w.attempts, 0, max(0, len(w.attempts)+1-maxLiveAttempts)), a)
@@ -200,6 +207,7 @@ func (r *logRelay) store(id jobs.ID, owner string, lease int, up *api.LogUpload)
 			r.trim()
 		}
 	}
+
 	return api.LogReceipt{Watched: true, Stdout: a.Stdout.End(), Stderr: a.Stderr.End()}
 }
 
@@ -213,6 +221,7 @@ func (r *logRelay) trim() {
 			demands[w.reader] = min(demands[w.reader]+2*jobs.MaxLiveLogBytes, maxRelayBytes)
 		}
 	}
+
 	share := jobs.FairShare(maxRelayBytes, demands)
 	for _, readerStreams := range streams {
 		limit := min(jobs.MaxLiveLogBytes, share/len(readerStreams))

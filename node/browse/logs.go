@@ -195,17 +195,20 @@ func (b *Browser) awaitLiveLog(ctx context.Context, id jobs.ID, c logCursor) (jo
 		if err != nil || v.Task == nil {
 			return v, nil, err
 		}
+
 		q := liveQuery{ID: id, Owner: v.Owner, Run: v.Task.Tags.Run, IsOpen: v.Leased, After: c, reader: jobs.OwnerOf(ctx)}
 		// A run's jobs are often short, so start watching such a job while it is still queued.
 		if q.Run != "" {
 			q.IsOpen = !v.Ended()
 		}
+
 		attempts, age, err := b.relay.read(q)
 		// The read fails if there are too many watches. For a run's job, return that error. For any other job, ignore
 		// it: the log then appears when the attempt ends.
 		if err != nil && q.Run != "" {
 			return v, nil, err
 		}
+
 		attempts = mergeAttempts(attempts, b.readPeerLog(ctx, q))
 		if !lacksLiveLog(&v, attempts) || !v.Task.IsRun(v.Worker) || age >= uploadWait {
 			return v, attempts, nil
@@ -267,6 +270,7 @@ func (b *Browser) finishAttempt(ctx context.Context, v *jobs.View, c *logCursor,
 	} else if tryAt == c.TryAt || lease < c.Attempt.Lease {
 		return nil
 	}
+
 	c.TryAt, out.Error = tryAt, try.Error
 	if try.Lost || lease < c.Attempt.Lease {
 		return nil
@@ -274,6 +278,7 @@ func (b *Browser) finishAttempt(ctx context.Context, v *jobs.View, c *logCursor,
 	if lease == c.Attempt.Lease && c.HasEnded {
 		return b.addWorkerOutput(ctx, v, c, out)
 	}
+
 	if lease > c.Attempt.Lease {
 		out.NewAttempt, c.Stdout, c.Stderr = c.Attempt.Lease > 0, 0, 0
 	}
@@ -299,6 +304,7 @@ func (b *Browser) readStoredLog(ctx context.Context, v *jobs.View, c *logCursor,
 	if err != nil {
 		return err
 	}
+
 	// An attempt that prints nothing leaves the log of the previous attempt in place.
 	log, sum := jobs.DecodeLog(stored), crc32.ChecksumIEEE(stored)
 	isCompleted := v.Rank == jobs.Completed
@@ -315,10 +321,12 @@ func (b *Browser) readStoredLog(ctx context.Context, v *jobs.View, c *logCursor,
 			out.Stderr.Note = "this stderr may be from an earlier attempt, which failed"
 		}
 	}
+
 	if isCompleted {
 		out.Stdout, err = b.readOutputEnd(ctx, v, c.Stdout)
 		return err
 	}
+
 	if c.FailureSum = sum; len(log.Stdout) == 0 && log.StdoutSize > c.Stdout {
 		out.Stdout.Note = fmt.Sprintf("stdout (%s) is binary, and was not stored", jobs.Plural(log.StdoutSize, "byte"))
 	} else {
@@ -353,6 +361,7 @@ func (b *Browser) readOutputEnd(ctx context.Context, v *jobs.View, offset int64)
 	if isDeleted || t.Output.Size <= offset {
 		return chunk, nil
 	}
+
 	f, err := b.Tasks.Blobs.Output(ctx, v.ID)
 	if jobs.CodeOf(err) == jobs.CodeNotCompleted { // deleted just now, or damaged
 		chunk.Note = cmp.Or(chunk.Note, err.Error())
@@ -361,6 +370,7 @@ func (b *Browser) readOutputEnd(ctx context.Context, v *jobs.View, offset int64)
 		return chunk, err
 	}
 	defer f.Body.Close() //nolint:errcheck // read-only
+
 	chunk.Offset = max(offset, f.Size-jobs.MaxLiveLogBytes)
 	if chunk.Missing = chunk.Offset - offset; chunk.Missing > 0 {
 		chunk.Note = cmp.Or(chunk.Note, "'workmanager job output' prints all of stdout")

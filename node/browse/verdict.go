@@ -37,6 +37,7 @@ func (j *judge) blame(ctx context.Context, c *store.KindError) (workers []string
 	}
 	slices.Sort(workers)
 	workers = slices.Compact(workers)
+
 	switch {
 	case int64(len(c.Latest)) < min(c.Jobs, minVerdictSample):
 		return workers, "", nil
@@ -45,6 +46,7 @@ func (j *judge) blame(ctx context.Context, c *store.KindError) (workers []string
 	case len(workers) != 1 || slices.ContainsFunc(c.Latest, hasFailedPermanently):
 		return workers, "", nil
 	}
+
 	completed, err := j.latestCompleted(ctx, c.Kind)
 	if err != nil {
 		return nil, "", err
@@ -54,6 +56,7 @@ func (j *judge) blame(ctx context.Context, c *store.KindError) (workers []string
 			return workers, api.VerdictMachine, nil
 		}
 	}
+
 	return workers, "", nil
 }
 

@@ -155,10 +155,12 @@ func fullApp(ui *term.Terminal, privateNode *run.PrivateNode, hangup *term.Hangu
 			completionCommand(ui),
 		}},
 	}
+
 	var commands []*cli.Command
 	for _, g := range groups {
 		commands = append(commands, g.Commands...)
 	}
+
 	app := newApp(ui, commands...)
 	app.CustomAppHelpTemplate = appHelpTemplate
 	app.Metadata = map[string]any{"groups": groups, "conventions": conventionsHelp}
@@ -183,6 +185,7 @@ func newApp(ui *term.Terminal, commands ...*cli.Command) *cli.App {
 		ExitErrHandler:       func(*cli.Context, error) {}, // Main reports the error, and only func main exits
 		OnUsageError:         onUsageError,
 	}
+
 	app.Action = cli.ShowAppHelp
 	configureCommands(ui, app.Commands)
 	return app

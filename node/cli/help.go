@@ -186,6 +186,7 @@ func showHelp(c *cli.Context, ui *term.Terminal) error {
 		// Capture the command's help by running the command with --help.
 		var b strings.Builder
 		app := fullApp(&term.Terminal{Stdin: ui.Stdin, Stdout: &b, Stderr: ui.Stderr}, nil, nil)
+
 		commands := app.Commands
 		args := []string{"workmanager"}
 		for i, name := range c.Args().Slice() {
@@ -197,6 +198,7 @@ func showHelp(c *cli.Context, ui *term.Terminal) error {
 					args = append(args, parent.Name)
 				}
 			}
+
 			if sub == nil {
 				hint := "workmanager --help"
 				suggestion := suggestName(topic, helpTopics)
@@ -208,13 +210,16 @@ func showHelp(c *cli.Context, ui *term.Terminal) error {
 				}
 				return &term.Failure{Exit: term.ExitUsage, Code: "usage", Hint: hint, Err: fmt.Errorf("unknown help topic %q", topic)}
 			}
+
 			commands, args = sub.Subcommands, append(args, name)
 		}
+
 		if err := app.RunContext(c.Context, append(args, "--help")); err != nil {
 			return err
 		}
 		text = b.String()
 	}
+
 	if f := term.Format(c); f != term.FormatTable {
 		return term.PrintJSON(ui.Stdout, f, map[string]string{"help": text})
 	}

@@ -198,6 +198,7 @@ func restore(c *cli.Context, ui *term.Terminal) error {
 	if c.Bool("skip-damaged") {
 		return salvage(c, ui, file, dir)
 	}
+
 	var info node.BackupInfo
 	if file == standardStream {
 		info, err = backup.RestoreStream(c.Context, ctxio.Reader(c.Context, ui.Stdin), dir)
@@ -207,6 +208,7 @@ func restore(c *cli.Context, ui *term.Terminal) error {
 	if err != nil {
 		return withSalvageHint(err, "nothing was restored; add --skip-damaged to restore everything that is intact")
 	}
+
 	return printRestored(c, ui, newBackupReport(file, dir, info))
 }
 
@@ -221,6 +223,7 @@ func salvage(c *cli.Context, ui *term.Terminal, file, dir string) (err error) {
 	if err != nil {
 		return err
 	}
+
 	report := newBackupReport(file, dir, r.Info)
 	report.Lost = []lossReport{}
 	affected := map[jobs.ID]bool{}
@@ -228,12 +231,14 @@ func salvage(c *cli.Context, ui *term.Terminal, file, dir string) (err error) {
 		report.Lost = append(report.Lost, lossReport{l.Job.String(), l.Name, l.Role, strings.TrimPrefix(l.Reason, "is ")})
 		affected[l.Job] = true
 	}
+
 	if r.IsUnproven {
 		ui.Say("this backup has no separate checksum of its database; the database passed the integrity check, and all jobs match their hashes")
 	}
 	if err := printRestored(c, ui, report); err != nil {
 		return err
 	}
+
 	if len(affected) == 0 {
 		if r.IsDamaged {
 			ui.Say("the backup is damaged, but all jobs and blobs were recovered")

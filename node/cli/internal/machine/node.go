@@ -92,11 +92,13 @@ func nodeConfig(c *cli.Context) node.Config {
 	cfg.MinRetention = c.Duration("min-retention")
 	cfg.CacheEntries = c.Int("cache")
 	cfg.CheckpointInterval, cfg.AuditRate = c.Duration("checkpoint-interval"), c.Float64("audit-rate")
+
 	cfg.Gossip = c.String("gossip")
 	cfg.GossipOptional = !c.IsSet("gossip") && !c.IsSet("join")
 	cfg.Join = c.StringSlice("join")
 	cfg.Binaries = c.String("binaries")
 	cfg.Advertise, cfg.GossipMuted = c.String("advertise"), c.Bool("gossip-muted")
+
 	cfg.Keys = keys.Files{Dir: c.String("keys"), Cert: c.String("tls-cert"), Key: c.String("tls-key"), CA: c.String("tls-ca")}
 	cfg.Keys.APICert = c.String("api-cert")
 	if !hasUnusedAPIKey(c) {
@@ -106,13 +108,16 @@ func nodeConfig(c *cli.Context) node.Config {
 	cfg.Insecure, cfg.DebugListen = c.Bool("insecure"), c.String("debug-listen")
 	cfg.AllowHosts = c.StringSlice("allow-host")
 	cfg.Clients = c.Generic("clients").(*term.Choice).Value
+
 	if cfg.Keys.Given() && !c.IsSet("name") && !c.Bool("check") {
 		if name, err := keys.NodeName(cfg.Keys); err == nil { // otherwise node.New reports the error
 			cfg.Name = name
 		}
 	}
+
 	cfg.Cluster, cfg.CompareInterval = c.String("cluster"), c.Duration("compare-interval")
 	cfg.Fleet = fleetConfig(c)
+
 	cfg.Limits.DataBytes = c.Generic("max-data-bytes").(*term.Size).Bytes
 	cfg.Limits.InputBytes, cfg.Limits.ContentBytes = c.Generic("max-input-bytes").(*term.Size).Bytes, c.Generic("max-content-bytes").(*term.Size).Bytes
 	cfg.KeepOutputs = c.Duration("keep-outputs")
@@ -143,10 +148,12 @@ func runNode(c *cli.Context, ui *term.Terminal, hangup *term.Hangup) error {
 	if c.IsSet("drain-seconds") && c.Float64("drain-seconds") == 0 {
 		return term.Usagef("--drain-seconds must be from 1 to 86400: 0 given")
 	}
+
 	cfg := nodeConfig(c)
 	if c.Bool("check") {
 		return checkSettings(cfg)
 	}
+
 	if err := cfg.Validate(); err != nil {
 		return invalidSettings(err)
 	}
@@ -155,11 +162,13 @@ func runNode(c *cli.Context, ui *term.Terminal, hangup *term.Hangup) error {
 			return err
 		}
 	}
+
 	log, text := newLogger(c, ui)
 	defer flushRepeats(log)
 	if hasUnusedAPIKey(c) {
 		log.Warn("ignoring " + apiKeyVariable + ": it names the private key file of --api-cert, which is not given")
 	}
+
 	node.Tune(cfg)
 	parts := node.Parts{Log: log, FleetUnconfined: checkFleetSandbox(c.Context, cfg, log)}
 	if os.Getenv("NOTIFY_SOCKET") != "" { // running under systemd
@@ -175,6 +184,7 @@ func runNode(c *cli.Context, ui *term.Terminal, hangup *term.Hangup) error {
 	if cfg.Keys.Given() || parts.Notify != nil { // systemctl reload must not stop a node without keys
 		parts.Reload = hangup.EnableReload()
 	}
+
 	n, err := node.New(cfg, parts)
 	if err != nil {
 		return err
@@ -182,6 +192,7 @@ func runNode(c *cli.Context, ui *term.Terminal, hangup *term.Hangup) error {
 	if host, _, err := net.SplitHostPort(cfg.Listen); err == nil && doctor.IsLoopbackName(host, n.Addr()) {
 		log.Warn("the --listen host resolves to loopback; other machines cannot reach this node", "listen", cfg.Listen, "address", n.Addr())
 	}
+
 	switch f := term.Format(c); {
 	case f != term.FormatTable: // for scripts, which may have requested port 0
 		if err := term.PrintJSON(ui.Stdout, f, nodeStarted{cfg.Name, scheme(cfg) + clientAddress(n.Addr()), n.GossipAddr(), cfg.DataDir, node.Version(), os.Getpid()}); err != nil {
@@ -190,6 +201,7 @@ func runNode(c *cli.Context, ui *term.Terminal, hangup *term.Hangup) error {
 	case text:
 		printStartupHelp(ui, cfg, n.Addr())
 	}
+
 	return n.Run(c.Context)
 }
 
@@ -268,16 +280,19 @@ func printStartupHelp(ui *term.Terminal, cfg node.Config, addr string) {
 	if err != nil {
 		dir = cfg.DataDir
 	}
+
 	if cfg.Keys.Given() { // the examples would need a token and a CA
 		fmt.Fprintf(ui.Stderr, "node %s: dashboard and API at https://%s, data in %s\n", cfg.Name, clientAddress(addr), dir)
 		return
 	}
+
 	url, other := "http://"+clientAddress(addr), ""
 	if url != term.DefaultNode {
 		other = " --node " + url
 	}
 	fmt.Fprintf(ui.Stderr, "node %s: dashboard and API at %s, data in %s\n", cfg.Name, url, dir)
 	fmt.Fprintf(ui.Stderr, "  curl -X PUT -d data=hello '%s/enqueue?iterations=5'\n", url)
+
 	self := os.Args[0]
 	if strings.Contains(self, "go-build") { // go run builds in a directory with this name
 		self = "go run ."

@@ -19,6 +19,7 @@ func TokenCommand(ui *term.Terminal) *cli.Command {
 	keysFlag := func() cli.Flag {
 		return &cli.StringFlag{Name: "keys", Usage: "the `DIR` created by 'workmanager init', or one node's subdirectory"}
 	}
+
 	return &cli.Command{
 		Name:  "token",
 		Usage: "create, list and revoke tokens",
@@ -134,17 +135,20 @@ func tokenList(c *cli.Context, ui *term.Terminal) error {
 	if err != nil {
 		return err
 	}
+
 	for _, t := range list {
 		if in := missing[t.ID]; len(in) > 0 {
 			ui.Say("token %s is not in %s", t.ID, strings.Join(in, ", "))
 		}
 	}
+
 	switch f := term.Format(c); f {
 	case term.FormatJSON:
 		return term.PrintJSON(ui.Stdout, f, map[string]any{"tokens": list})
 	case term.FormatJSONL, term.FormatID:
 		return term.PrintLines(ui.Stdout, f, list, func(t keys.Token) string { return t.ID })
 	}
+
 	rows := make([][]any, len(list))
 	for i, t := range list {
 		ends := "never"
@@ -153,6 +157,7 @@ func tokenList(c *cli.Context, ui *term.Terminal) error {
 				ends = "expired"
 			}
 		}
+
 		name := t.Name
 		if t.Worker != "" {
 			name += " (worker " + t.Worker + ")"
@@ -160,8 +165,10 @@ func tokenList(c *cli.Context, ui *term.Terminal) error {
 		if len(t.Serves) > 0 {
 			name += " (serves " + strings.Join(t.Serves, ", ") + ")"
 		}
+
 		rows[i] = []any{t.ID, t.Role, name, t.CreatedAt.Local().Format(time.DateTime), ends}
 	}
+
 	return term.PrintTable(ui.Stdout, []string{"ID", "ROLE", "NAME", "CREATED", "EXPIRES"}, rows)
 }
 
@@ -174,6 +181,7 @@ func tokenRevoke(c *cli.Context, ui *term.Terminal) error {
 	if len(ids) == 0 {
 		return term.Usagef("revoke needs token IDs; 'workmanager token ls' lists them")
 	}
+
 	var errs []error
 	f, revoked := term.Format(c), []string{}
 	for _, id := range ids {
@@ -182,10 +190,12 @@ func tokenRevoke(c *cli.Context, ui *term.Terminal) error {
 				id = parts[2]
 			}
 		}
+
 		err := keys.RevokeToken(dir, id)
 		if errors.Is(err, keys.ErrNoToken) {
 			err = &term.Failure{Exit: term.ExitNotFound, Code: "not_found", Err: err, Hint: "'workmanager token ls' lists them"}
 		}
+
 		if err == nil {
 			revoked = append(revoked, id)
 			if f == term.FormatTable {
@@ -194,6 +204,7 @@ func tokenRevoke(c *cli.Context, ui *term.Terminal) error {
 		}
 		errs = append(errs, err)
 	}
+
 	switch f {
 	case term.FormatJSON, term.FormatJSONL:
 		errs = append(errs, term.PrintJSON(ui.Stdout, f, map[string][]string{"revoked": revoked}))

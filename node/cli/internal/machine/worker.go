@@ -82,20 +82,24 @@ func runWorker(c *cli.Context, ui *term.Terminal, private term.PrivateNode) (err
 	if cfg.Config, err = workerConfig(c); err != nil {
 		return err
 	}
+
 	cfg.Log, _ = newLogger(c, ui)
 	defer flushRepeats(cfg.Log)
+
 	if cfg.Kinds, err = workerKinds(c); err != nil {
 		return err
 	}
 	if cfg.Options, err = workerOptions(c, cfg.Kinds); err != nil {
 		return err
 	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	cfg.Client = cl
 	if len(cfg.Kinds) == 0 && cfg.Handlers == nil { // program workers authenticate as clients
 		cl.Worker = cfg.Name
 	}
+
 	if cfg.EC2 {
 		if cl.Token != "" || c.IsSet("name") {
 			return term.Usagef("--ec2 cannot be used with --name or --token: the nodes authenticate the instance itself")
@@ -107,16 +111,19 @@ func runWorker(c *cli.Context, ui *term.Terminal, private term.PrivateNode) (err
 			return err
 		}
 	}
+
 	if err := cl.Check(); err != nil {
 		return err
 	}
 	if cfg.Registered && cl.Token == "" && cl.Instance == nil {
 		return term.Usagef("--registered needs a worker token (--token) and nodes with --keys; otherwise any caller could run code on this machine")
 	}
+
 	if cfg.Handlers != nil {
 		cfg.Cores = cmp.Or(c.Int("jobs"), cfg.Cores)
 	}
 	cfg.Cores = cmp.Or(cfg.Cores, hashworker.CPUs())
+
 	var nodes []string
 	for _, url := range cl.URLs {
 		nodes = append(nodes, workloop.RedactURL(url))
@@ -128,6 +135,7 @@ func runWorker(c *cli.Context, ui *term.Terminal, private term.PrivateNode) (err
 			return err
 		}
 	}
+
 	if err = worker.Run(c.Context, cfg); errors.Is(err, worker.ErrNoTokens) {
 		return &term.Failure{Exit: term.ExitUsage, Code: "usage", Err: err, Hint: "start the node with --keys, or give the worker a fixed command: --kind NAME='COMMAND'"}
 	}
@@ -162,12 +170,14 @@ func workerConfig(c *cli.Context) (hashworker.Config, error) {
 		IdleTimeout: c.Duration("idle-timeout"), CutoffTimeout: c.Duration("cutoff-timeout"),
 		HeartbeatInterval: term.WorkerHeartbeat, Nice: true, Measure: true,
 	}
+
 	if cfg.Name == "" {
 		cfg.Name = term.WorkerName(term.Hostname())
 	}
 	if err := term.CheckWorkerName(cfg.Name); err != nil {
 		return cfg, err
 	}
+
 	for _, f := range []struct {
 		name     string
 		n, limit int
@@ -177,6 +187,7 @@ func workerConfig(c *cli.Context) (hashworker.Config, error) {
 			return cfg, term.Usagef("--%s must be from 1 to %d: %d given", f.name, f.limit, f.n)
 		}
 	}
+
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // never fails
 	cfg.Instance = hex.EncodeToString(random[:])

@@ -25,11 +25,13 @@ func hasHosts(c *cli.Context) bool { return c.IsSet("ssh") || c.IsSet("via") || 
 func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	cfg.Return = c.Generic("return").(*term.FileNames).List
 	cfg.HostDir = c.String("work-dir")
+
 	specs, err := hostSpecs(c)
 	links := link.Config{Hosts: specs, Version: node.Version(), OnLogin: onLogin, GPUs: c.Int("gpus")}
 	if c.IsSet("slurm") {
 		links.Slurm = &link.Slurm{Allocations: c.Int("slurm"), Args: c.String("slurm-args"), Cores: cfg.Threads, GPUs: c.Int("gpus"), Memory: cfg.Memory, IsNew: c.Bool("slurm-new")}
 	}
+
 	switch {
 	case err != nil:
 	case len(cfg.Return) > 0 && cfg.Elsewhere: // only the workers of a node run the jobs
@@ -61,12 +63,14 @@ func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
 	if err != nil {
 		return term.Usagef("%v", err)
 	}
+
 	switch {
 	case c.Bool("shared-fs"):
 		cfg.Sharing = pool.Shared
 	case len(specs) == 0 && cfg.HostDir == "":
 		cfg.Sharing = pool.MaybeShared // copy files only to a host that does not see this directory
 	}
+
 	cores, memoryPerJob := cfg.Cores, cfg.Memory
 	links.Slots = func(count, cpus int, memory int64) (int, error) {
 		if count > 0 {
@@ -92,6 +96,7 @@ func hostSpecs(c *cli.Context) (specs []link.Spec, _ error) {
 			specs = append(specs, spec)
 		}
 	}
+
 	for _, line := range c.Generic("via").(*term.FileNames).List {
 		spec, err := link.ParseVia(line)
 		if err != nil {
@@ -99,5 +104,6 @@ func hostSpecs(c *cli.Context) (specs []link.Spec, _ error) {
 		}
 		specs = append(specs, spec)
 	}
+
 	return specs, nil
 }

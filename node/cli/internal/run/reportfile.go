@@ -30,6 +30,7 @@ func newReportFile(name string, used, with []string) (*reportFile, error) {
 	if name == "" || name == "-" || strings.HasSuffix(name, "/") {
 		return nil, errors.New("give the name of a file, such as report.html")
 	}
+
 	info, err := os.Stat(name)
 	f := &reportFile{resolvePath(name), info}
 	switch {
@@ -49,6 +50,7 @@ func newReportFile(name string, used, with []string) (*reportFile, error) {
 			return nil, err
 		}
 	}
+
 	for _, other := range used {
 		if filepath.Base(other) == filepath.Base(name) && resolvePath(other) == f.path {
 			return nil, errors.New("the file is also an input or the job log of the run; give another name")
@@ -59,6 +61,7 @@ func newReportFile(name string, used, with []string) (*reportFile, error) {
 			return nil, fmt.Errorf("the file is part of --with %s, so writing it would make all jobs run again; give another name", other)
 		}
 	}
+
 	temp, err := f.createTemp()
 	if err != nil {
 		return nil, err

@@ -164,17 +164,20 @@ func configureNode(c *cli.Context, cl *client.Client, cfg *run.Config) error {
 	needsThisMachine := cfg.ControlsStarts() || cfg.Hosts != nil || len(cfg.Return) > 0 || len(cfg.GPUs) > 0
 	mayUseWorkers := cl.Token != "" && !needsThisMachine
 	cfg.Shared = cfg.Elsewhere || mayUseWorkers
+
 	status, err := cl.Status(c.Context)
 	// AwayRounds is not raised until the end of this function, so a wrong address fails at once.
 	if err != nil {
 		return err
 	}
 	cfg.NodeLimit, cfg.NodeAliases = status.MaxInputBytes, nodeAliases(cfg.Node, status.Peer.API)
+
 	if cfg.Shared && !cfg.Elsewhere {
 		if cfg.Elsewhere, err = isRegisteredProgram(c, cl, cfg); err != nil { // stored by "program add"
 			return err
 		}
 	}
+
 	cl.AwayRounds = unreachableRetryRounds
 	return nil
 }
@@ -212,14 +215,17 @@ func dropsHistory() bool {
 func prepareRun(ctx context.Context, control *jobControl, cfg *run.Config, setSuspended func(bool)) {
 	executor := cfg.Executor
 	group, _ := cfg.Hosts.(*hosts.Group) // nil without hosts
+
 	// Add threads only if the run waits for the disk or the network. Otherwise they only add overhead.
 	if cfg.Out != "" || cfg.Hosts != nil {
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + runDiskThreads)
 	}
+
 	control.start(ctx, func() (resume func(context.Context)) {
 		executor.Suspend()
 		group.SetSuspended(true)
 		setSuspended(true)
+
 		return func(context.Context) {
 			setSuspended(false)
 			group.SetSuspended(false)
@@ -257,6 +263,7 @@ func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool))
 	if nodes := c.StringSlice("node"); c.IsSet("node") && strings.Join(nodes, "") != "" && !term.IsPrivateNodeSelected(c) {
 		cfg.Node = strings.Join(slices.Sorted(slices.Values(nodes)), " ")
 	}
+
 	// Without a command, --kind names a program that the workers already have.
 	namesOnlyKind := cfg.Node != "" && len(command) == 0
 	wantsWorkers := c.Bool("elsewhere") || cfg.Detach || namesOnlyKind
@@ -265,6 +272,7 @@ func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool))
 	if c.IsSet("cores") {
 		cfg.Threads = cfg.Cores
 	}
+
 	var err error
 	if cfg.Halt, err = run.ParseHalt(cmp.Or(c.String("halt"), "never")); err != nil {
 		return cfg, term.Usagef("%v", err)
@@ -272,6 +280,7 @@ func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool))
 	if cfg.Conditions, err = startConditions(c); err != nil {
 		return cfg, err
 	}
+
 	workersHaveCommand := cfg.Elsewhere && cfg.Kind != ""
 	storesOutputs := cfg.Out == "" || cfg.Node != "" || cfg.Key != ""
 	switch {
@@ -298,6 +307,7 @@ func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool))
 	case cfg.Fresh && cfg.Key != "":
 		err = term.Usagef("--fresh conflicts with --key, under which no job runs twice: use another --key")
 	}
+
 	switch {
 	case err != nil:
 	case c.Bool("csv") || c.IsSet("colsep"):
@@ -307,6 +317,7 @@ func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool))
 	default:
 		cfg.Inputs, cfg.Lists, err = runInputs(c, ui, files)
 	}
+
 	if err == nil {
 		cfg.Jobs, err = localSlots(c)
 	}
@@ -338,6 +349,7 @@ func runInputs(c *cli.Context, ui *term.Terminal, args []string) (_ input.Source
 	case len(args) == 0:
 		list.Paths = []string{input.Stdin}
 	}
+
 	return list, list.Paths, nil
 }
 
@@ -350,6 +362,7 @@ func readTable(c *cli.Context, ui *term.Terminal, paths []string, cfg *run.Confi
 	if len(paths) == 0 {
 		paths = []string{input.Stdin}
 	}
+
 	table := &input.Table{List: input.List{Paths: paths, Stdin: ui.Stdin, NUL: c.Bool("null") && !c.Bool("csv")}}
 	separator := strings.ReplaceAll(c.String("colsep"), `\t`, "\t")
 	isCharacter := utf8.RuneCountInString(separator) == 1
@@ -367,6 +380,7 @@ func readTable(c *cli.Context, ui *term.Terminal, paths []string, cfg *run.Confi
 			return term.Usagef("invalid --colsep %q: %v", separator, err)
 		}
 	}
+
 	// Config.Return is not set yet.
 	words := slices.Concat(cfg.Templates(), c.Generic("return").(*term.FileNames).List)
 	cfg.Columns, err = template.ReadColumns(c.Context, table, c.Bool("header"), words)

@@ -32,6 +32,7 @@ func RunsCommand(ui *term.Terminal, privateNode *PrivateNode) *cli.Command {
 	}
 	const listUsage = "list the history: finished runs and their size"
 	list := &cli.Command{Name: "ls", Usage: "list unfinished runs (the default)", Flags: flags(listUsage), Action: term.WithoutArgs(ui.Action(listRuns))}
+
 	return &cli.Command{
 		Name: "runs", Usage: "list or remove your unfinished runs, or the history",
 		Description: "A run is unfinished until all its jobs have succeeded. Repeat its command in its\n" +
@@ -78,6 +79,7 @@ func readRuns(c *cli.Context, ui *term.Terminal) (dir string, runs []runRow, err
 	if dir, err = private.StateDir(); err != nil {
 		return "", nil, err
 	}
+
 	notice := func(text string) {
 		if term.Format(c) == term.FormatTable {
 			ui.Say("%s", display.Printable(text))
@@ -86,11 +88,13 @@ func readRuns(c *cli.Context, ui *term.Terminal) (dir string, runs []runRow, err
 	if err := legacy.Import(c.Context, dir, "", notice); err != nil {
 		return "", nil, err
 	}
+
 	list := journal.List
 	if wantsHistory(c) {
 		list = journal.ListHistory
 	}
 	infos, err := list(dir)
+
 	runs = make([]runRow, len(infos))
 	for i, info := range infos {
 		inv := info.Invocation
@@ -182,6 +186,7 @@ func removeRuns(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode) err
 	case !wantsHistory(c) && c.NArg() == 0:
 		return term.Usagef("rm needs run IDs; 'workmanager runs' lists them")
 	}
+
 	dir, runs, err := readRuns(c, ui)
 	if err != nil {
 		return err
@@ -189,6 +194,7 @@ func removeRuns(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode) err
 	if wantsHistory(c) {
 		return removeHistory(c, ui, privateNode, dir, runs)
 	}
+
 	var removed []runRow
 	for _, id := range c.Args().Slice() {
 		matches := slices.DeleteFunc(slices.Clone(runs), func(r runRow) bool {
@@ -201,11 +207,13 @@ func removeRuns(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode) err
 		if len(matches) == 0 {
 			return &term.Failure{Exit: term.ExitNotFound, Code: string(jobs.CodeNotFound), Err: fmt.Errorf("no unfinished run has the ID %q", id), Hint: "'workmanager runs' lists them"}
 		}
+
 		if err := removeRun(c, ui, privateNode, dir, matches[0]); err != nil {
 			return err
 		}
 		removed = append(removed, matches[0])
 	}
+
 	if f := term.Format(c); f != term.FormatTable {
 		return term.PrintJSON(ui.Stdout, f, map[string][]runRow{"runs": removed})
 	}
@@ -222,11 +230,13 @@ func removeRun(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode, dir 
 	if err := r.info.Remove(how); err != nil {
 		return err
 	}
+
 	if dropsHistory() {
 		if err := journal.EraseAttempts(dir, journal.RetiredFrom(dir, r.info.Segments[0].Scope)); err != nil {
 			return err
 		}
 	}
+
 	switch {
 	case r.Key != "":
 		ui.Say("removed run %s; its jobs stay at the node, since no job runs twice under --key %s", r.ID, template.Quote(r.Key))
@@ -252,15 +262,18 @@ func removeHistory(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode, 
 			return fmt.Errorf("remove the history: %w", err)
 		}
 	}
+
 	if err := journal.EraseAttempts(dir, journal.RetiredFrom(dir, "")); err != nil {
 		return fmt.Errorf("remove the history: %w", err)
 	}
 	if err := removeIndexedHistory(c, privateNode, dir); err != nil {
 		return fmt.Errorf("remove the history from the private node: %w", err)
 	}
+
 	if f := term.Format(c); f != term.FormatTable {
 		return term.PrintJSON(ui.Stdout, f, map[string][]runRow{"runs": runs})
 	}
+
 	removed := describeHistory(runs)
 	if private.HasDatabase(dir) {
 		removed += ", and all other history in the private node"

@@ -39,6 +39,7 @@ func runScreen(c *cli.Context, ui *term.Terminal, cl *client.Client, cfg *run.Co
 func endRun(c *cli.Context, ui *term.Terminal, view *progress.Run, sum run.Summary, err error) error {
 	printErr := view.Stop()
 	view.PrintCutOff(sum)
+
 	isText, isCancelled := term.Format(c) == term.FormatTable, errors.Is(err, run.ErrCancelled)
 	switch {
 	case err != nil && c.Context.Err() != nil:
@@ -60,6 +61,7 @@ func endRun(c *cli.Context, ui *term.Terminal, view *progress.Run, sum run.Summa
 			return err
 		}
 	}
+
 	switch {
 	case isCancelled:
 		return &term.Failure{Exit: term.ExitJobFailed, Code: "cancelled", Err: fmt.Errorf("%w, with %s done", err, jobs.Plural(sum.Done, "job")), Hint: "the same command resumes it"}

@@ -32,14 +32,17 @@ func forEachOrdered[T any](ctx context.Context, n, limit int, work func(context.
 		value T
 		err   error
 	}
+
 	results := make([]chan result, n)
 	for i := range results {
 		results[i] = make(chan result, 1)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
+
 	wg.Go(func() {
 		starting, stopStarting := context.WithCancel(ctx)
 		defer stopStarting()
@@ -51,6 +54,7 @@ func forEachOrdered[T any](ctx context.Context, n, limit int, work func(context.
 			results[i] <- result{value, err}
 		})
 	})
+
 	for i := range results {
 		select {
 		case r := <-results[i]:
@@ -64,5 +68,6 @@ func forEachOrdered[T any](ctx context.Context, n, limit int, work func(context.
 			return context.Cause(ctx)
 		}
 	}
+
 	return nil
 }

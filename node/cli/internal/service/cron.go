@@ -27,6 +27,7 @@ func ScheduleCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 		return append(more, ownerFlag(ownerUsage), term.NodeFlag(), term.DocumentFlag())
 	}
 	const owner = "the client `NAME` that owns the schedule and its jobs; required with an operator's token"
+
 	return &cli.Command{
 		Name: "schedule", Usage: "submit a job at the times of a cron expression",
 		Subcommands: []*cli.Command{
@@ -91,6 +92,7 @@ func setSchedule(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	case term.IsPrivateNodeSelected(c):
 		return term.Usagef("the private node runs only while a command uses it, and would miss slots; start a node with 'workmanager node'")
 	}
+
 	spec := api.ScheduleSpec{
 		Cron: c.String("cron"), Zone: c.String("zone"), CatchUp: c.Duration("catch-up").String(), Overlap: c.Bool("overlap"),
 		Kind: c.String("kind"), Args: c.Generic("arg").(*term.FileNames).List, Label: c.String("label"),
@@ -99,6 +101,7 @@ func setSchedule(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if c.IsSet("max-backoff") {
 		spec.MaxBackoff = c.Duration("max-backoff").String()
 	}
+
 	if c.NArg() == 2 {
 		var err error
 		spec.Data, err = readScheduleInput(ui.Stdin, c.Args().Get(1))
@@ -106,15 +109,18 @@ func setSchedule(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 			return err
 		}
 	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	s, err := cl.SetSchedule(c.Context, c.String("owner"), c.Args().First(), spec)
 	if err != nil {
 		return err
 	}
+
 	for _, warning := range s.Warnings {
 		ui.Say("warning: %s", display.Printable(warning))
 	}
+
 	if term.Format(c) != term.FormatTable {
 		return term.PrintJSON(ui.Stdout, term.Format(c), s)
 	}
@@ -164,6 +170,7 @@ func printSchedules(ui *term.Terminal, all []api.Schedule) error {
 	if hasOwners {
 		head = slices.Insert(head, 0, "OWNER")
 	}
+
 	var rows [][]any
 	for _, s := range all {
 		var next []string
@@ -176,6 +183,7 @@ func printSchedules(ui *term.Terminal, all []api.Schedule) error {
 		}
 		rows = append(rows, row)
 	}
+
 	err := term.PrintTable(ui.Stdout, head, rows)
 	for i := range all {
 		warnAboutSlots(ui, &all[i])
@@ -217,16 +225,19 @@ func runSchedule(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if c.NArg() != 1 {
 		return term.Usagef("schedule run needs the NAME of one schedule")
 	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 	v, err := cl.RunSchedule(c.Context, c.String("owner"), c.Args().First())
 	if err != nil {
 		return term.WithNotFoundHint(err, "'workmanager schedule ls' lists the schedules")
 	}
+
 	job := wire.JobOf(v)
 	if job.Delayed == api.DelayedHeld {
 		ui.Say("the job waits for an earlier job of the schedule: workmanager job explain %s", job.ID)
 	}
+
 	if format := term.Format(c); format == term.FormatJSON || format == term.FormatJSONL {
 		return term.PrintJSON(ui.Stdout, format, job)
 	}

@@ -188,12 +188,14 @@ func fileKey(invocationKey, name string, nth int) string {
 func submitAll(ctx context.Context, ui *term.Terminal, c *cli.Context, cl *client.Client, in []jobInput, key string, submit submitFunc, done func(i int, v jobs.View) error) (int64, error) {
 	m, stopMeter := ui.StartMeter(c, "files", len(in))
 	defer stopMeter()
+
 	keys, retry := fileKeys(key, in), &reconnector{ui: ui}
 	var accepted atomic.Int64
 	limit := uploadConcurrency
 	if c.IsSet("group") && !c.Bool("parallel") {
 		limit = 1
 	}
+
 	err := forEachOrdered(ctx, len(in), limit, func(ctx context.Context, i int) (jobs.View, error) {
 		t := m.Add(in[i].name, 0)
 		input := jobInput{in[i].name, withUploadProgress(in[i].data, t)}
@@ -202,11 +204,13 @@ func submitAll(ctx context.Context, ui *term.Terminal, c *cli.Context, cl *clien
 			v, err = submit(ctx, cl, input, keys[i])
 		}
 		t.Finish()
+
 		if err == nil {
 			accepted.Add(1)
 		} else if !errors.Is(err, client.ErrUnreachable) && ctx.Err() == nil {
 			err = fmt.Errorf("%s: %w", in[i].name, err)
 		}
+
 		id, d := v.ID, v.Durability
 		needsDetails := term.Format(c) != term.FormatID || c.IsSet("key")
 		if err == nil && v.Task == nil && needsDetails {
@@ -218,17 +222,20 @@ func submitAll(ctx context.Context, ui *term.Terminal, c *cli.Context, cl *clien
 		v.Durability = d
 		return v, err
 	}, done)
+
 	return accepted.Load(), err
 }
 
 func awaitEnqueued(ctx context.Context, ui *term.Terminal, c *cli.Context, cl *client.Client, in []jobInput, views []jobs.View) ([]jobs.View, error) {
 	m, stopMeter := ui.StartMeter(c, "jobs", len(in))
 	defer stopMeter()
+
 	f := term.Format(c)
 	ids := make([]jobs.ID, len(views))
 	for i, v := range views {
 		ids[i] = v.ID
 	}
+
 	return views, awaitAll(ctx, ui, cl, ids, m, func(i int, v jobs.View) error {
 		v.Durability = views[i].Durability // keep the durability of the acknowledgement
 		views[i] = v
@@ -250,6 +257,7 @@ func awaitEnqueued(ctx context.Context, ui *term.Terminal, c *cli.Context, cl *c
 func verifyEnqueued(ctx context.Context, ui *term.Terminal, c *cli.Context, in []jobInput, views []jobs.View) error {
 	m, stopMeter := ui.StartMeter(c, "values", len(in))
 	defer stopMeter()
+
 	var chains []hashchain.Chain[int]
 	var inputIndex []int // the input of each chain
 	var meterItems []*screen.Item
@@ -263,10 +271,12 @@ func verifyEnqueued(ctx context.Context, ui *term.Terminal, c *cli.Context, in [
 		}
 		chains, inputIndex, meterItems = append(chains, chain), append(inputIndex, i), append(meterItems, m.Add("verify "+in[i].name, v.Iterations))
 	}
+
 	values, err := hashchain.ComputeAll(ctx, chains, func(i int, done uint64) { meterItems[i].SetIterations(done) })
 	if err != nil {
 		return err
 	}
+
 	for i, v := range values {
 		if got := views[inputIndex[i]]; got.Result != v {
 			return mismatchError(fmt.Sprintf("job %s of %s", got.ID, in[inputIndex[i]].name), v, got.Result)
@@ -283,9 +293,11 @@ func printEnqueued(stdout io.Writer, f string, in []jobInput, views []jobs.View)
 		}
 		return term.PrintJSON(stdout, f, map[string]any{"jobs": list})
 	}
+
 	if len(views) > 0 && views[0].Task != nil {
 		return printProgramJobs(stdout, views)
 	}
+
 	rows := make([][]any, len(views))
 	for i, v := range views {
 		value := ""

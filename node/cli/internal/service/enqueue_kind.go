@@ -62,6 +62,7 @@ func programSubmitter(c *cli.Context) (submitFunc, error) {
 			return nil, term.Usagef("--%s cannot be used with --kind: it applies only to hash jobs", name)
 		}
 	}
+
 	task := client.Task{
 		Kind: c.String("kind"), Name: c.String("name"), Label: c.String("label"), Args: c.Generic("arg").(*term.FileNames).List,
 		Priority: c.Int("priority"), Retries: c.Int("retries"), Needs: client.Needs{Timeout: c.Duration("job-timeout")},
@@ -74,6 +75,7 @@ func programSubmitter(c *cli.Context) (submitFunc, error) {
 	if task.Retries == 0 {
 		task.Retries = -1 // 0 would mean the default
 	}
+
 	if err := checkGroupFlags(c); err != nil {
 		return nil, err
 	}
@@ -81,6 +83,7 @@ func programSubmitter(c *cli.Context) (submitFunc, error) {
 	if task.RunAt, err = runAtOf(c); err != nil {
 		return nil, err
 	}
+
 	return func(ctx context.Context, cl *client.Client, in jobInput, key string) (jobs.View, error) {
 		t := task
 		t.Input = in.data
@@ -108,6 +111,7 @@ func checkGroupFlags(c *cli.Context) error {
 	case unique && c.IsSet("key"):
 		return term.Usagef("--key cannot be used with --unique: a repeated command replaces the waiting job")
 	}
+
 	if err := (jobs.Group{Key: group}).Check("flag"); err != nil {
 		return term.Usagef("--%w", err)
 	}

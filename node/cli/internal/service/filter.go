@@ -55,11 +55,13 @@ func parseFilter(c *cli.Context, private PrivateNode) (f api.JobFilter, hasFilte
 			hasFilter = true
 		}
 	}
+
 	state := jobs.State(c.String("state"))
 	state = cmp.Or(stateAliases[state], state)
 	if state != "" && !slices.Contains(jobs.States, state) && !jobs.Waiting(state).IsValid() {
 		return f, hasFilter, term.Usagef("--state must be one of %s: %q given", filterStates, state)
 	}
+
 	for param, value := range f.Params() {
 		*value = c.String(flagOfParam(param))
 	}
@@ -108,8 +110,10 @@ func applyAction(c *cli.Context, ui *term.Terminal, private PrivateNode, req api
 	case term.Format(c) == term.FormatID:
 		return term.Usagef("-o id cannot be used with a filter; use: workmanager job ls FILTER | workmanager job %s - -o id", c.Command.Name)
 	}
+
 	cl, done := clientOrPrivate(c, private)
 	defer done()
+
 	key := map[string]string{api.DoRetry: "retried", api.DoCancel: "cancelled", api.DoPurge: "purged", api.DoReschedule: "rescheduled"}[req.Do]
 	verb, lastProgress := strings.Replace(key, "retried", "queued again", 1), time.Now()
 	req.Filter = &f
@@ -119,15 +123,18 @@ func applyAction(c *cli.Context, ui *term.Terminal, private PrivateNode, req api
 			return err
 		}
 	}
+
 	a, err := cl.Act(c.Context, req, func(a api.Action) {
 		if time.Since(lastProgress) >= actionProgressInterval {
 			lastProgress = time.Now()
 			ui.Say("%s of %s %s", jobs.Commas(a.Changed), jobs.Plural(a.Jobs, "job"), verb)
 		}
 	})
+
 	if a.Skipped > 0 {
 		ui.Say("skipped %s; first reason: %s", jobs.Plural(a.Skipped, "job"), display.Printable(a.Why))
 	}
+
 	switch {
 	case err != nil && c.Context.Err() != nil && !dry:
 		ui.Say("the node continues the operation in the background")
@@ -156,6 +163,7 @@ func applyAction(c *cli.Context, ui *term.Terminal, private PrivateNode, req api
 	default:
 		_, err = fmt.Fprintf(ui.Stdout, "%s %s\n", jobs.Plural(a.Changed, "job"), verb)
 	}
+
 	if err == nil && a.Runs > 0 && term.Format(c) == term.FormatTable {
 		ui.Say("%s %s, with %s not yet submitted", map[bool]string{true: "would stop", false: "stopped"}[dry], jobs.Plural(a.Runs, "active run"), jobs.Plural(a.Unsubmitted, "input"))
 	}
@@ -186,11 +194,13 @@ func describeRetrying(c *cli.Context, cl *client.Client, f api.JobFilter) string
 	if f.State == string(jobs.WaitRetrying) {
 		return ""
 	}
+
 	f.State = string(jobs.WaitRetrying)
 	page, _, err := cl.Find(c.Context, client.Search{JobFilter: f, Limit: 1})
 	if err != nil || page.Matched.Jobs == 0 { // an earlier release cannot count them
 		return ""
 	}
+
 	count := jobs.Commas(page.Matched.Jobs) + " are"
 	switch {
 	case page.Matched.AtLeast:
@@ -208,16 +218,19 @@ func confirmPurge(ctx context.Context, ui *term.Terminal, cl *client.Client, f *
 	if err != nil || isEmpty {
 		return &a.Jobs, err
 	}
+
 	runs := ""
 	if a.Runs > 0 {
 		runs = " and stop " + jobs.Plural(a.Runs, "active run")
 	}
 	fmt.Fprintf(ui.Stderr, "Purge %s%s? This cannot be undone. [y/N] ", jobs.Plural(a.Jobs, "job"), runs)
+
 	answer := make(chan string, 1)
 	go func() { // a read from a terminal cannot be interrupted; it ends with the process
 		line, _ := bufio.NewReader(ui.Stdin).ReadString('\n') // an error means no
 		answer <- line
 	}()
+
 	select {
 	case <-ctx.Done():
 		fmt.Fprintln(ui.Stderr)

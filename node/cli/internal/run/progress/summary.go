@@ -73,6 +73,7 @@ func (f *failure) setStderr(stderr []byte) {
 func (s *Run) diagnose(ctx context.Context, localWorker string) {
 	ctx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
+
 	for i := range s.failures {
 		f := &s.failures[i]
 		if s.opts.Client != nil && f.job != (jobs.ID{}) {
@@ -88,6 +89,7 @@ func (s *Run) diagnose(ctx context.Context, localWorker string) {
 				f.setAttempts(v.Task.Tries, localWorker)
 			}
 		}
+
 		if !f.isLine {
 			if actual := sniffMismatch(f.Input); actual != "" {
 				f.notes = append(f.notes, "The file looks like "+actual)
@@ -147,6 +149,7 @@ func (e *summary) text(width int) string {
 		fmt.Fprintf(&b, ", %s from an earlier run", jobs.Commas(int64(e.sum.Before)))
 	}
 	b.WriteString(".")
+
 	var warnings string // further lines: the peaks, the jobs by machine, and the warnings
 	if peaks := describePeaks(e.sum); peaks != "" && e.took >= minDurationForPeaks {
 		warnings += "\n" + peaks
@@ -161,6 +164,7 @@ func (e *summary) text(width int) string {
 	if e.sum.Outdated > 0 { // outputs kept from an older version of the program
 		warnings += "\nWarning: " + display.Printable(run.OutdatedText(e.sum.Outdated, e.sum.Changed)) + "."
 	}
+
 	if lost := slices.Compact(slices.Sorted(slices.Values(e.sum.LostFiles))); len(lost) > 0 {
 		why := "workers return only stdout"
 		if e.sum.Hosts != nil {
@@ -171,9 +175,11 @@ func (e *summary) text(width int) string {
 	for _, w := range e.sum.Warnings {
 		warnings += "\nWarning: " + display.Printable(w)
 	}
+
 	if len(e.failures) == 0 {
 		return b.String() + warnings
 	}
+
 	fmt.Fprintf(&b, " %s failed:\n\n", jobs.Commas(int64(len(e.failures))))
 	if len(e.failures) <= maxFailuresShown {
 		for _, f := range e.failures {
@@ -183,6 +189,7 @@ func (e *summary) text(width int) string {
 		writeGroups(&b, e.failures, width)
 	}
 	b.WriteString(warnings)
+
 	if slices.ContainsFunc(e.failures, func(f failure) bool { return !f.isCancelled }) {
 		b.WriteString("\n" + e.retryHint())
 	}
@@ -192,6 +199,7 @@ func (e *summary) text(width int) string {
 	if e.dashboard != "" {
 		b.WriteString("\nDashboard:  " + e.dashboard)
 	}
+
 	return b.String()
 }
 
@@ -216,12 +224,14 @@ func (f *failure) write(b *strings.Builder, width int) {
 	if len(f.notes) > 0 {
 		why += ". " + strings.Join(f.notes, ". ") + "."
 	}
+
 	name := display.Fit(f.Input, width/2)
 	room := max(width-display.Columns(name)-4, 20)
 	for line := range strings.Lines(text.WrapSoft(display.Fit(why, 3*room), room)) {
 		fmt.Fprintf(b, "  %s  %s\n", name, strings.TrimSpace(line))
 		name = strings.Repeat(" ", display.Columns(name))
 	}
+
 	for _, line := range f.stderr {
 		fmt.Fprintf(b, "      %s\n", display.Fit(line, width-6))
 	}
@@ -233,6 +243,7 @@ func writeGroups(b *strings.Builder, failures []failure, width int) {
 		first failure
 		n     int
 	}
+
 	byPattern := map[string]*group{}
 	var groups []*group
 	for _, f := range failures {
@@ -243,9 +254,11 @@ func writeGroups(b *strings.Builder, failures []failure, width int) {
 		}
 		byPattern[key].n++
 	}
+
 	slices.SortStableFunc(groups, func(a, b *group) int { return b.n - a.n })
 	more := groups[min(len(groups), maxGroups):]
 	groups = groups[:len(groups)-len(more)]
+
 	// counts and errors are the widths of their columns, and inputs has each group's example.
 	counts, errors, inputs := len(jobs.Commas(int64(groups[0].n))), 0, make([]string, len(groups))
 	room := width
@@ -258,10 +271,12 @@ func writeGroups(b *strings.Builder, failures []failure, width int) {
 		room = min(room, width-counts-len("   x   ")-display.Columns(inputs[i]))
 	}
 	errors = min(errors, max(room, 20))
+
 	for i, g := range groups {
 		why := display.Fit(g.first.Error, errors)
 		fmt.Fprintf(b, "  %*s x %s%s  %s\n", counts, jobs.Commas(int64(g.n)), why, strings.Repeat(" ", errors-display.Columns(why)), inputs[i])
 	}
+
 	if len(more) > 0 {
 		n := 0
 		for _, g := range more {
