@@ -80,10 +80,12 @@ func New(ctx context.Context, cfg Config) (*Cloud, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load the AWS settings; outside EC2, AWS_REGION is required: %w", err)
 	}
+
 	// Set the default HTTP client here, because bufferedBody wraps it below, before the SDK would fill in its default.
 	if c.HTTPClient == nil {
 		c.HTTPClient = awshttp.NewBuildableClient()
 	}
+
 	client := awsec2.NewFromConfig(c, func(o *awsec2.Options) { o.HTTPClient = bufferedBody{c.HTTPClient} })
 	return &Cloud{cfg: cfg, client: callsOf(client), sdk: c, quotasURL: quotasURL(c, client.Options().BaseEndpoint)}, nil
 }
@@ -163,12 +165,14 @@ func (c *Cloud) describe(ctx context.Context, in *awsec2.DescribeInstancesInput)
 		if err != nil {
 			return nil, fmt.Errorf("describe instances: %w", err)
 		}
+
 		for _, r := range page.Reservations {
 			for _, i := range r.Instances {
 				out = append(out, instanceOf(i))
 			}
 		}
 	}
+
 	return out, nil
 }
 
@@ -177,6 +181,7 @@ func instanceOf(i types.Instance) ec2.Instance {
 		ID: aws.ToString(i.InstanceId), Slot: -1, Gen: -1, Address: aws.ToString(i.PrivateIpAddress), LaunchedAt: aws.ToTime(i.LaunchTime).UTC(),
 		Offer: ec2.Offer{Type: string(i.InstanceType), Subnet: aws.ToString(i.SubnetId), Spot: i.InstanceLifecycle == types.InstanceLifecycleTypeSpot},
 	}
+
 	if i.Placement != nil {
 		out.Zone = aws.ToString(i.Placement.AvailabilityZone)
 	}
@@ -188,6 +193,7 @@ func instanceOf(i types.Instance) ec2.Instance {
 		message := strings.TrimPrefix(aws.ToString(i.StateReason.Message), code+": ") // EC2 usually repeats the code
 		out.Reason = strings.TrimSpace(code + " " + message)
 	}
+
 	for _, t := range i.Tags {
 		n, err := strconv.Atoi(aws.ToString(t.Value))
 		if err != nil || n < 0 {
@@ -202,9 +208,11 @@ func instanceOf(i types.Instance) ec2.Instance {
 			out.Gen = n
 		}
 	}
+
 	if out.Slot < 0 || out.Gen < 0 {
 		out.Slot, out.Gen = -1, -1
 	}
+
 	return out
 }
 
@@ -250,6 +258,7 @@ func (c *Cloud) launchInput(r ec2.Request) *awsec2.RunInstancesInput {
 		{Key: aws.String(tagSlot), Value: aws.String(strconv.Itoa(r.Slot.Slot))},
 		{Key: aws.String(tagGen), Value: aws.String(strconv.Itoa(r.Gen))},
 	}
+
 	in := &awsec2.RunInstancesInput{
 		ClientToken:  aws.String(r.Token),
 		ImageId:      aws.String(c.cfg.Image),
@@ -273,12 +282,14 @@ func (c *Cloud) launchInput(r ec2.Request) *awsec2.RunInstancesInput {
 			{ResourceType: types.ResourceTypeVolume, Tags: tags},
 		},
 	}
+
 	if c.cfg.SecurityGroup != "" {
 		in.NetworkInterfaces[0].Groups = []string{c.cfg.SecurityGroup}
 	}
 	if c.cfg.Profile != "" {
 		in.IamInstanceProfile = &types.IamInstanceProfileSpecification{Name: aws.String(c.cfg.Profile)}
 	}
+
 	if c.cfg.RootDevice != "" { // only a dry run may lack it
 		disk := &types.EbsBlockDevice{Encrypted: aws.Bool(true), DeleteOnTermination: aws.Bool(true), VolumeType: types.VolumeTypeGp3}
 		if c.cfg.RootGiB > 0 {
@@ -286,6 +297,7 @@ func (c *Cloud) launchInput(r ec2.Request) *awsec2.RunInstancesInput {
 		}
 		in.BlockDeviceMappings = []types.BlockDeviceMapping{{DeviceName: aws.String(c.cfg.RootDevice), Ebs: disk}}
 	}
+
 	if r.Spot {
 		in.InstanceMarketOptions = &types.InstanceMarketOptionsRequest{
 			MarketType: types.MarketTypeSpot,
@@ -294,6 +306,7 @@ func (c *Cloud) launchInput(r ec2.Request) *awsec2.RunInstancesInput {
 			},
 		}
 	}
+
 	return in
 }
 
@@ -337,6 +350,7 @@ func (c *Cloud) SpotPrices(ctx context.Context, names []string, subnets []ec2.Su
 	for _, n := range names {
 		in.InstanceTypes = append(in.InstanceTypes, types.InstanceType(n))
 	}
+
 	out := map[ec2.Offer]float64{}
 	at := map[ec2.Offer]time.Time{}
 	pages := awsec2.NewDescribeSpotPriceHistoryPaginator(pricePages(c.client.DescribeSpotPriceHistory), in)
@@ -345,6 +359,7 @@ func (c *Cloud) SpotPrices(ctx context.Context, names []string, subnets []ec2.Su
 		if err != nil {
 			return nil, fmt.Errorf("read Spot prices: %w", err)
 		}
+
 		for _, p := range page.SpotPriceHistory {
 			price, err := strconv.ParseFloat(aws.ToString(p.SpotPrice), 64)
 			if err != nil {
@@ -353,6 +368,7 @@ func (c *Cloud) SpotPrices(ctx context.Context, names []string, subnets []ec2.Su
 			if c.cfg.PublicIP {
 				price += PublicIPPrice
 			}
+
 			for _, s := range subnets {
 				o := ec2.Offer{Type: string(p.InstanceType), Subnet: s.ID, Zone: s.Zone, Spot: true}
 				if s.Zone == aws.ToString(p.AvailabilityZone) && !aws.ToTime(p.Timestamp).Before(at[o]) {
@@ -361,6 +377,7 @@ func (c *Cloud) SpotPrices(ctx context.Context, names []string, subnets []ec2.Su
 			}
 		}
 	}
+
 	return out, nil
 }
 

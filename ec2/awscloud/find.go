@@ -81,6 +81,7 @@ func (c *Cloud) findImage(ctx context.Context, want *Place, arch string) error {
 			filter("virtualization-type", "hvm"), filter("state", "available"),
 		}
 	}
+
 	out, err := c.client.DescribeImages(ctx, in)
 	var code string
 	var apiErr apiError
@@ -95,6 +96,7 @@ func (c *Cloud) findImage(ctx context.Context, want *Place, arch string) error {
 	case err != nil:
 		return fmt.Errorf("find the image: %w", err)
 	}
+
 	newest := slices.MaxFunc(out.Images, func(x, y types.Image) int {
 		return cmp.Or(cmp.Compare(aws.ToString(x.CreationDate), aws.ToString(y.CreationDate)), cmp.Compare(aws.ToString(x.ImageId), aws.ToString(y.ImageId)))
 	})
@@ -105,12 +107,14 @@ func (c *Cloud) findImage(ctx context.Context, want *Place, arch string) error {
 	case aws.ToString(newest.RootDeviceName) == "":
 		return fmt.Errorf("image %s has no root device: set --ami", id)
 	}
+
 	want.Image, want.RootDevice = id, aws.ToString(newest.RootDeviceName)
 	for _, d := range newest.BlockDeviceMappings {
 		if d.Ebs != nil && aws.ToString(d.DeviceName) == want.RootDevice {
 			want.RootGiB = aws.ToInt32(d.Ebs.VolumeSize)
 		}
 	}
+
 	return nil
 }
 
@@ -128,14 +132,17 @@ func (c *Cloud) findSubnets(ctx context.Context, want *Place) error {
 	if len(want.Subnets) == 0 {
 		in.Filters = []types.Filter{filter("default-for-az", "true")}
 	}
+
 	out, err := c.client.DescribeSubnets(ctx, in)
 	if err != nil {
 		return fmt.Errorf("find the subnets: %w", err)
 	}
+
 	zones := map[string]string{}
 	for _, s := range out.Subnets {
 		zones[aws.ToString(s.SubnetId)] = aws.ToString(s.AvailabilityZone)
 	}
+
 	if len(want.Subnets) == 0 {
 		for id, zone := range zones {
 			want.Subnets = append(want.Subnets, ec2.Subnet{ID: id, Zone: zone})
@@ -143,9 +150,11 @@ func (c *Cloud) findSubnets(ctx context.Context, want *Place) error {
 		if len(want.Subnets) == 0 {
 			return errors.New("no default subnet exists in this region: set --subnets")
 		}
+
 		slices.SortFunc(want.Subnets, func(x, y ec2.Subnet) int { return cmp.Or(cmp.Compare(x.Zone, y.Zone), cmp.Compare(x.ID, y.ID)) })
 		return nil
 	}
+
 	want.Subnets = slices.Clone(want.Subnets)
 	for i := range want.Subnets {
 		s := &want.Subnets[i]
@@ -153,6 +162,7 @@ func (c *Cloud) findSubnets(ctx context.Context, want *Place) error {
 			return fmt.Errorf("subnet %s does not exist in this region: correct --subnets", s.ID)
 		}
 	}
+
 	return nil
 }
 
@@ -161,12 +171,14 @@ func (c *Cloud) findGroup(ctx context.Context, want *Place) error {
 	if want.SecurityGroup != "" {
 		return nil
 	}
+
 	out, err := c.client.DescribeSecurityGroups(ctx, &awsec2.DescribeSecurityGroupsInput{
 		Filters: c.workerFilters(),
 	})
 	if err != nil {
 		return fmt.Errorf("find the security group: %w", err)
 	}
+
 	if len(out.SecurityGroups) != 1 {
 		var ids []string
 		for _, g := range out.SecurityGroups {
@@ -175,6 +187,7 @@ func (c *Cloud) findGroup(ctx context.Context, want *Place) error {
 		return fmt.Errorf("%d security groups have the tags %s=%s and %s=%s, but exactly one must (%s): set --worker-sg",
 			len(ids), tagCluster, c.cfg.Cluster, tagRole, roleWorker, cmp.Or(strings.Join(ids, " "), "none"))
 	}
+
 	want.SecurityGroup = aws.ToString(out.SecurityGroups[0].GroupId)
 	return nil
 }

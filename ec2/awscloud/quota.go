@@ -56,6 +56,7 @@ func (c *Cloud) Quota(ctx context.Context, code string) (Quota, error) {
 	if err != nil {
 		return Quota{}, fmt.Errorf("read quota %s: %w", code, err)
 	}
+
 	quota := Quota{Limit: limit}
 	pages := awsec2.NewDescribeInstancesPaginator(instancePages(c.client.DescribeInstances), &awsec2.DescribeInstancesInput{
 		Filters:    []types.Filter{{Name: aws.String("instance-state-name"), Values: []string{"pending", "running"}}},
@@ -66,6 +67,7 @@ func (c *Cloud) Quota(ctx context.Context, code string) (Quota, error) {
 		if err != nil {
 			return Quota{}, fmt.Errorf("describe the account's instances: %w", err)
 		}
+
 		for _, r := range page.Reservations {
 			for _, i := range r.Instances {
 				isSpot := i.InstanceLifecycle == types.InstanceLifecycleTypeSpot
@@ -75,6 +77,7 @@ func (c *Cloud) Quota(ctx context.Context, code string) (Quota, error) {
 			}
 		}
 	}
+
 	return quota, nil
 }
 
@@ -106,10 +109,12 @@ func (c *Cloud) quotaLimit(ctx context.Context, action, code string) (int, error
 	if c.sdk.Credentials == nil {
 		return 0, errors.New("no AWS credentials")
 	}
+
 	credentials, err := c.sdk.Credentials.Retrieve(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("get credentials: %w", err)
 	}
+
 	body := fmt.Sprintf(`{"ServiceCode":"ec2","QuotaCode":%q}`, code)
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.quotasURL, strings.NewReader(body))
 	if err != nil {
@@ -117,16 +122,19 @@ func (c *Cloud) quotaLimit(ctx context.Context, action, code string) (int, error
 	}
 	req.Header.Set("Content-Type", "application/x-amz-json-1.1")
 	req.Header.Set("X-Amz-Target", "ServiceQuotasV20190624."+action)
+
 	sum := sha256.Sum256([]byte(body))
 	err = v4.NewSigner().SignHTTP(ctx, credentials, req, hex.EncodeToString(sum[:]), "servicequotas", c.sdk.Region, time.Now())
 	if err != nil {
 		return 0, fmt.Errorf("sign the request: %w", err)
 	}
+
 	res, err := c.sdk.HTTPClient.Do(req)
 	if err != nil {
 		return 0, err
 	}
 	defer res.Body.Close()
+
 	var reply struct {
 		Quota   struct{ Value *float64 }
 		Code    string `json:"__type"`
@@ -146,6 +154,7 @@ func (c *Cloud) quotaLimit(ctx context.Context, action, code string) (int, error
 	case reply.Quota.Value == nil:
 		return 0, errors.New("the response has no value")
 	}
+
 	return int(*reply.Quota.Value), nil
 }
 

@@ -20,12 +20,14 @@ func (c *Cloud) Terminate(ctx context.Context, ids []string) error {
 	if !isUnknownInstance(err) && !isUnauthorized(err) {
 		return err
 	}
+
 	// An unknown instance has no tags, so a policy with a tag condition denies its termination.
 	// Only listing the instances distinguishes that case from a missing permission.
 	listed, listErr := c.Instances(ctx)
 	isUnlisted := func(id string) bool {
 		return listErr == nil && !slices.ContainsFunc(listed, func(i ec2.Instance) bool { return i.ID == id })
 	}
+
 	var unknown, failed []string
 	var lastErr error
 	for _, id := range ids {
@@ -41,6 +43,7 @@ func (c *Cloud) Terminate(ctx context.Context, ids []string) error {
 			lastErr = err
 		}
 	}
+
 	var errs []error
 	if len(failed) > 0 {
 		errs = append(errs, fmt.Errorf("%s: %w", strings.Join(failed, " "), lastErr))
@@ -48,6 +51,7 @@ func (c *Cloud) Terminate(ctx context.Context, ids []string) error {
 	if len(unknown) > 0 {
 		errs = append(errs, fmt.Errorf("EC2 does not know %s", strings.Join(unknown, " ")))
 	}
+
 	return errors.Join(errs...)
 }
 

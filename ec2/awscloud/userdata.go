@@ -65,6 +65,7 @@ func IsPackageName(name string) bool { return packageName.MatchString(name) }
 func (u UserData) Render() ([]byte, error) {
 	var errs []error
 	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+
 	if len(u.Nodes) == 0 {
 		addError("user data: no node is given")
 	}
@@ -74,6 +75,7 @@ func (u UserData) Render() ([]byte, error) {
 			addError("user data: %q is not the address of a node, https://HOST:PORT", n)
 		}
 	}
+
 	for _, a := range u.Args {
 		if !plainArg.MatchString(a) {
 			addError("user data: argument %q has characters that need quoting in a systemd unit", a)
@@ -84,6 +86,7 @@ func (u UserData) Render() ([]byte, error) {
 			addError("user data: invalid package name %q", name)
 		}
 	}
+
 	if !regionName.MatchString(u.Region) {
 		addError("user data: invalid region %q", u.Region)
 	}
@@ -92,6 +95,7 @@ func (u UserData) Render() ([]byte, error) {
 			addError("user data: path %q of the %s has special characters", p, name)
 		}
 	}
+
 	if len(u.SHA256) == 0 {
 		addError("user data: no SHA-256 of a binary is given")
 	}
@@ -100,14 +104,17 @@ func (u UserData) Render() ([]byte, error) {
 			addError("user data: %q is not a SHA-256 for %q", sum, arch)
 		}
 	}
+
 	errs = append(errs, checkCA(u.CA))
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
+
 	u.CA = strings.TrimSpace(u.CA)
 	if u.FetchTime <= 0 {
 		u.FetchTime = 5 * time.Minute
 	}
+
 	var b bytes.Buffer
 	err := userDataTemplate().Execute(&b, struct {
 		UserData
@@ -116,9 +123,11 @@ func (u UserData) Render() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("user data: %w", err)
 	}
+
 	if b.Len() > maxUserData {
 		return nil, fmt.Errorf("user data: %d bytes, at most %d fit", b.Len(), maxUserData)
 	}
+
 	return b.Bytes(), nil
 }
 

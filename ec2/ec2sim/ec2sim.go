@@ -62,30 +62,36 @@ func workloads(seed int64) []Workload {
 		all = append(all, w)
 	}
 	exp := func(mean float64) float64 { return r.ExpFloat64() * mean }
+
 	make("A burst", func(add func(at, cost float64)) {
 		for range 100_000 {
 			add(1, 2*math.Exp(0.8*r.NormFloat64()-0.32))
 		}
 	})
+
 	make("B steady", func(add func(at, cost float64)) {
 		for t := 0.0; t < 6*3600; {
 			t += exp(0.5)
 			add(t, exp(20))
 		}
 	})
+
 	make("C heavy tail", func(add func(at, cost float64)) {
 		for t := 0.0; t < 3*3600; {
 			t += exp(0.2)
 			add(t, min(3600, 2*math.Pow(r.Float64(), -1/1.2)))
 		}
 	})
+
 	make("D diurnal", func(add func(at, cost float64)) {
 		for t := 0.0; t < 86400; {
 			t += exp(1 / max(0.02, 5*(1-math.Cos(2*math.Pi*t/86400))))
 			add(t, exp(10))
 		}
 	})
+
 	make("E chain", func(add func(at, cost float64)) { add(1, 7200) })
+
 	make("F bursts", func(add func(at, cost float64)) {
 		for t := 0.0; t < 8*3600; t += 600 + exp(600) {
 			for range 300 {
@@ -93,6 +99,7 @@ func workloads(seed int64) []Workload {
 			}
 		}
 	})
+
 	make("G mixed", func(add func(at, cost float64)) {
 		for range 20_000 {
 			add(1, exp(3))
@@ -102,6 +109,7 @@ func workloads(seed int64) []Workload {
 		}
 	})
 	all[len(all)-1].Second = 20_000
+
 	return all
 }
 

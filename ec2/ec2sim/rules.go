@@ -46,14 +46,17 @@ func QueueLength(each int) Rule {
 		decide: func(w *simulation) {
 			n := len(w.alive)
 			want := (w.queue.Len() + w.running() + each - 1) / each
+
 			limit := n
 			// One scale-up step may add 4 workers or double their number, whichever is more. A decision may take two
 			// steps, as if two scaling policies ran in a row.
 			for range 2 {
 				limit = max(limit+4, 2*limit)
 			}
+
 			w.history = append(slices.DeleteFunc(w.history, func(p pastDecision) bool { return w.now-p.at > 300 }), pastDecision{w.now, want})
 			recentMax := slices.MaxFunc(w.history, func(a, b pastDecision) int { return cmp.Compare(a.want, b.want) }).want
+
 			switch {
 			case want > n:
 				w.launch(min(want, limit) - n)
@@ -90,6 +93,7 @@ func Table(loads []Workload, rules []Rule, threads int) []Row {
 			out[i][j] = make([]Result, len(Seeds))
 		}
 	}
+
 	var all sync.WaitGroup
 	for range threads {
 		all.Go(func() {
@@ -98,6 +102,7 @@ func Table(loads []Workload, rules []Rule, threads int) []Row {
 			}
 		})
 	}
+
 	for r := range rules {
 		for l := range loads {
 			for s := range Seeds {
@@ -107,6 +112,7 @@ func Table(loads []Workload, rules []Rule, threads int) []Row {
 	}
 	close(tasks)
 	all.Wait()
+
 	var rows []Row
 	for r, rule := range rules {
 		row := Row{Rule: rule.Name}
@@ -116,11 +122,13 @@ func Table(loads []Workload, rules []Rule, threads int) []Row {
 			row.Cost += math.Log(m.Dollars / b.Dollars)
 			row.Latency += math.Log(m.Mean / (b.Mean + minBoot))
 		}
+
 		n := float64(len(loads))
 		row.Cost, row.Latency = math.Exp(row.Cost/n), math.Exp(row.Latency/n)
 		row.Product = row.Cost * row.Latency
 		rows = append(rows, row)
 	}
+
 	return rows
 }
 
@@ -134,12 +142,14 @@ func Print(out io.Writer, loads []Workload, rows []Row) {
 		}
 		fmt.Fprintln(out, strings.TrimRight("  "+tail, " "))
 	}
+
 	var names, bounds []string
 	for _, l := range loads {
 		names, bounds = append(names, l.Name), append(bounds, cell(l.Bound()))
 	}
 	line("$ / mean s / p95 s", names, "  cost latency product")
 	line("bounds, each for itself", bounds, "")
+
 	for _, r := range rows {
 		var cells []string
 		for _, x := range r.Results {

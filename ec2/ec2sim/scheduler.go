@@ -64,9 +64,11 @@ func (w *simulation) Order(_ context.Context, o ec2.Orders) error {
 		if timeout, ok := o.Idle[m.ID]; ok {
 			m.idleTimeout = timeout.Seconds()
 		}
+
 		if m.isDraining || !slices.Contains(o.Drain, m.ID) {
 			continue
 		}
+
 		m.isDraining = true
 		var grace float64
 		if len(m.running) > 0 && !w.load.isHash() {
@@ -74,6 +76,7 @@ func (w *simulation) Order(_ context.Context, o ec2.Orders) error {
 		}
 		w.after(grace, func() { w.terminate(m) })
 	}
+
 	return nil
 }
 
@@ -89,11 +92,13 @@ func (w *simulation) Demand(context.Context) (ec2.Demand, error) {
 	if w.load.Handlers {
 		d.Handlers = jobs.Programs{handler}
 	}
+
 	lanes := cmp.Or(w.load.lanes, Lanes)
 	for _, m := range w.alive {
 		if !m.isBooted {
 			continue
 		}
+
 		x := ec2.Worker{Instance: m.ID, Lanes: lanes, Rate: float64(lanes) * scale, SeenAt: toTime(w.now)}
 		x.Leased, x.LeasedAt = !m.leasedAt.IsZero(), m.leasedAt
 		if w.load.isHash() {
@@ -104,8 +109,10 @@ func (w *simulation) Demand(context.Context) (ec2.Demand, error) {
 				d.Open.Add(uint64(left))
 			}
 		}
+
 		d.Workers = append(d.Workers, x)
 		d.Offers[m.ID] = jobs.Needs{Cores: w.load.Cores}
 	}
+
 	return d, nil
 }

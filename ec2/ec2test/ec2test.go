@@ -211,6 +211,7 @@ type launch struct {
 func (e *EC2) run(l launch) ([]Instance, *failure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	fault, fail := e.beginCall(Call{
 		Action: "RunInstances", Token: l.Token, Type: l.Type, Subnet: l.Subnet, Profile: l.Profile,
 		Spot: l.Spot, Public: l.Public, IsHardened: l.isHardened,
@@ -218,17 +219,20 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 	if fail != nil {
 		return nil, fail
 	}
+
 	if l.dry {
 		return nil, newFailure(412, "DryRunOperation", "Request would have succeeded, but DryRun flag is set.")
 	}
 	if e.o.FreePlan && !slices.Contains(FreePlanTypes, l.Type) {
 		return nil, newFailure(400, "InvalidParameterCombination", NotFreeTier)
 	}
+
 	now := e.o.Now()
 	zone := cmp.Or(e.o.Zones[l.Subnet], "zone-1")
 	if zone == e.disruptedZone {
 		return nil, zoneUnavailableError()
 	}
+
 	key := l.Token + " in " + zone
 	lost := func(out []Instance) ([]Instance, *failure) {
 		if fault != nil && fault.LoseReply {
@@ -236,6 +240,7 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 		}
 		return out, nil
 	}
+
 	if t := e.tokens[key]; t != nil && l.Token != "" {
 		i := e.byID[t.id]
 		switch {
@@ -251,12 +256,14 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 			return lost([]Instance{*i})
 		}
 	}
+
 	if l.Token != "" {
 		e.tokens[key] = &token{params: l.params}
 	}
 	if fault != nil && fault.Bind {
 		return nil, newFailure(cmp.Or(fault.Status, 500), fault.Code, "%s", fault.Text)
 	}
+
 	if fail := e.checkVCPUs(l.Instance); fail != nil {
 		return nil, fail
 	}
@@ -265,6 +272,7 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 			return nil, newFailure(400, code, "the account has as many as it may")
 		}
 	}
+
 	var out []Instance
 	for range max(l.count, 1) {
 		i := l.Instance
@@ -276,6 +284,7 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 			i.EndedAt, i.Reason = now.Add(time.Second), fault.Text
 			i.RunningAt = i.RunningAt.Add(time.Second) // it never runs
 		}
+
 		e.list, e.byID[i.ID] = append(e.list, &i), &i
 		if l.Token != "" {
 			e.tokens[key].id = i.ID
@@ -285,6 +294,7 @@ func (e *EC2) run(l launch) ([]Instance, *failure) {
 			e.o.OnLaunch(i, e.alive())
 		}
 	}
+
 	return lost(out)
 }
 
@@ -326,12 +336,14 @@ type listedInstance struct {
 func (e *EC2) describe(page int, ids []string, match func(listedInstance) bool) (out []listedInstance, more bool, fail *failure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if _, fail := e.beginCall(Call{Action: "DescribeInstances", Page: page}); fail != nil {
 		return nil, false, fail
 	}
 	if e.disruptedZone != "" && (len(ids) == 0 || slices.ContainsFunc(ids, func(id string) bool { return e.byID[id] != nil && e.byID[id].Zone == e.disruptedZone })) {
 		return nil, false, zoneUnavailableError()
 	}
+
 	now, lag := e.o.Now(), time.Duration(0)
 	if e.o.Lag > 0 {
 		lag = time.Duration(e.o.Rand.Int64N(int64(e.o.Lag)))
@@ -341,6 +353,7 @@ func (e *EC2) describe(page int, ids []string, match func(listedInstance) bool) 
 			return nil, false, newFailure(400, "InvalidInstanceID.NotFound", "The instance ID '%s' does not exist", id)
 		}
 	}
+
 	if len(ids) == 0 && e.unknown != nil && len(e.alive()) > 0 {
 		if s := (listedInstance{*e.unknown, ec2.Running}); match(s) {
 			out = append(out, s)
@@ -352,6 +365,7 @@ func (e *EC2) describe(page int, ids []string, match func(listedInstance) bool) 
 			out = append(out, s)
 		}
 	}
+
 	size := e.o.PageSize
 	if size <= 0 {
 		size = 1000
@@ -364,10 +378,12 @@ func (e *EC2) describe(page int, ids []string, match func(listedInstance) bool) 
 func (e *EC2) terminate(ids []string, dry bool) *failure {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	fault, fail := e.beginCall(Call{Action: "TerminateInstances"})
 	if fail != nil {
 		return fail
 	}
+
 	for _, id := range ids {
 		switch {
 		case e.byID[id] != nil:
@@ -381,12 +397,14 @@ func (e *EC2) terminate(ids []string, dry bool) *failure {
 	if dry {
 		return newFailure(412, "DryRunOperation", "Request would have succeeded, but DryRun flag is set.")
 	}
+
 	for _, id := range ids {
 		e.end(e.byID[id], "Client.UserInitiatedShutdown: User initiated shutdown")
 	}
 	if fault != nil && fault.LoseReply {
 		return &failure{lost: true}
 	}
+
 	return nil
 }
 

@@ -23,10 +23,12 @@ func (e *EC2) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		e.serveQuota(w, r)
 		return
 	}
+
 	if err := r.ParseForm(); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	var out any
 	var fail *failure
 	switch action := r.PostForm.Get("Action"); action {
@@ -43,6 +45,7 @@ func (e *EC2) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		fail = newFailure(400, "InvalidAction", "The action %s is not valid for this web service.", action)
 	}
+
 	switch {
 	case fail != nil && fail.lost:
 		panic(http.ErrAbortHandler) // cuts the connection
@@ -162,6 +165,7 @@ func toWireInstance(s listedInstance) wireInstance {
 		ID: s.ID, Image: s.Image, State: wireState{stateCodes[s.state], string(s.state)}, Address: s.Address, ClientToken: s.Token,
 		Type: s.Type, LaunchTime: s.LaunchedAt.UTC().Format("2006-01-02T15:04:05.000Z"), Zone: s.Zone, Subnet: s.Subnet,
 	}
+
 	if s.Spot {
 		w.Lifecycle = "spot"
 	}
@@ -174,9 +178,11 @@ func toWireInstance(s listedInstance) wireInstance {
 	if code, _, ok := strings.Cut(s.Reason, ": "); ok && s.state.Dead() {
 		w.Reason = &wireReason{code, s.Reason} // EC2's message repeats the code
 	}
+
 	for k, v := range s.Tags {
 		w.Tags = append(w.Tags, wireTag{k, v})
 	}
+
 	return w
 }
 
@@ -194,6 +200,7 @@ func (e *EC2) handleRun(form url.Values) (any, *failure) {
 	l.Group = form.Get("NetworkInterface.1.SecurityGroupId.1")
 	l.Profile = form.Get("IamInstanceProfile.Name")
 	l.GiB, _ = strconv.Atoi(form.Get("BlockDeviceMapping.1.Ebs.VolumeSize")) // 0 if absent, which means the image's size
+
 	if len(l.UserData) > 16<<10*4/3+4 {
 		return nil, newFailure(400, "InvalidUserData.Malformed", "User data is limited to 16384 bytes")
 	}
@@ -203,6 +210,7 @@ func (e *EC2) handleRun(form url.Values) (any, *failure) {
 	if l.Image == "" || l.Type == "" {
 		return nil, newFailure(400, "MissingParameter", "The request must contain the parameters ImageId and InstanceType")
 	}
+
 	l.count, _ = strconv.Atoi(form.Get("MaxCount")) // 0 if absent, which launches one instance
 	l.dry = form.Get("DryRun") == "true"
 	for i := 1; form.Get(fmt.Sprintf("TagSpecification.%d.ResourceType", i)) != ""; i++ {
@@ -213,9 +221,11 @@ func (e *EC2) handleRun(form url.Values) (any, *failure) {
 			}
 		}
 	}
+
 	requiresIMDSv2 := form.Get("MetadataOptions.HttpTokens") == "required"
 	isEncrypted := form.Get("BlockDeviceMapping.1.Ebs.Encrypted") == "true"
 	l.isHardened = requiresIMDSv2 && isEncrypted && len(l.Tags) > 0
+
 	params := url.Values{}
 	for k, v := range form {
 		if !slices.Contains([]string{"Action", "Version", "DryRun", "ClientToken"}, k) {
@@ -223,10 +233,12 @@ func (e *EC2) handleRun(form url.Values) (any, *failure) {
 		}
 	}
 	l.params = params.Encode()
+
 	list, fail := e.run(l)
 	if fail != nil {
 		return nil, fail
 	}
+
 	out := wireRunReply{RequestID: "fake", wireReservation: wireReservation{ID: "r-1", Owner: "123456789012"}}
 	for _, i := range list {
 		out.Instances = append(out.Instances, toWireInstance(e.launchResponse(i)))
@@ -239,10 +251,12 @@ func (e *EC2) handleDescribe(form url.Values) (any, *failure) {
 	for i := 1; form.Get(fmt.Sprintf("InstanceId.%d", i)) != ""; i++ {
 		ids = append(ids, form.Get(fmt.Sprintf("InstanceId.%d", i)))
 	}
+
 	match, fail := parseFilters(form)
 	if fail != nil {
 		return nil, fail
 	}
+
 	page := 0
 	if t := form.Get("NextToken"); t != "" {
 		n, err := strconv.Atoi(t)
@@ -251,10 +265,12 @@ func (e *EC2) handleDescribe(form url.Values) (any, *failure) {
 		}
 		page = n
 	}
+
 	list, more, fail := e.describe(page, ids, match)
 	if fail != nil {
 		return nil, fail
 	}
+
 	out := wireDescribeReply{RequestID: "fake"}
 	for i, s := range list {
 		out.Reservations = append(out.Reservations, wireReservation{fmt.Sprintf("r-%d", i), "123456789012", []wireInstance{toWireInstance(s)}})
@@ -262,6 +278,7 @@ func (e *EC2) handleDescribe(form url.Values) (any, *failure) {
 	if more {
 		out.NextToken = strconv.Itoa(page + 1)
 	}
+
 	return out, nil
 }
 
@@ -274,12 +291,14 @@ func parseFilters(form url.Values) (func(listedInstance) bool, *failure) {
 		for j := 1; form.Has(fmt.Sprintf("Filter.%d.Value.%d", i, j)); j++ {
 			values = append(values, form.Get(fmt.Sprintf("Filter.%d.Value.%d", i, j)))
 		}
+
 		fits := func(got string) bool {
 			return slices.ContainsFunc(values, func(pattern string) bool {
 				ok, err := path.Match(strings.ReplaceAll(pattern, "/", "\\/"), got)
 				return err == nil && ok
 			})
 		}
+
 		tag, isTag := strings.CutPrefix(name, "tag:")
 		switch {
 		case isTag:
@@ -303,6 +322,7 @@ func parseFilters(form url.Values) (func(listedInstance) bool, *failure) {
 			return nil, newFailure(400, "InvalidParameterValue", "The filter '%s' is invalid", name)
 		}
 	}
+
 	return func(s listedInstance) bool {
 		return !slices.ContainsFunc(tests, func(test func(listedInstance) bool) bool { return !test(s) })
 	}, nil
@@ -325,13 +345,16 @@ func (e *EC2) handleTerminate(form url.Values) (any, *failure) {
 func (e *EC2) handleAttribute(form url.Values) (any, *failure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if _, fail := e.beginCall(Call{Action: "DescribeInstanceAttribute"}); fail != nil {
 		return nil, fail
 	}
+
 	i := e.byID[form.Get("InstanceId")]
 	if i == nil {
 		return nil, newFailure(400, "InvalidInstanceID.NotFound", "The instance ID '%s' does not exist", form.Get("InstanceId"))
 	}
+
 	out := wireAttributeReply{RequestID: "fake", ID: i.ID}
 	switch name := form.Get("Attribute"); name {
 	case "userData":
@@ -345,6 +368,7 @@ func (e *EC2) handleAttribute(form url.Values) (any, *failure) {
 	default:
 		return nil, newFailure(400, "InvalidParameterValue", "The attribute %s is not known", name)
 	}
+
 	return out, nil
 }
 

@@ -101,18 +101,21 @@ func (c *Cloud) Instances(ctx context.Context) ([]ec2.Instance, error) {
 func (c *Cloud) Launch(_ context.Context, r ec2.Request) (ec2.Instance, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if x := c.tokens[r.Token]; x != nil {
 		return x.Instance, nil
 	}
 	if c.closing {
 		return ec2.Instance{}, &ec2.Refusal{Kind: ec2.Invalid, Code: "Closing", Text: "the node is shutting down"}
 	}
+
 	c.next++
 	name := fmt.Sprintf(ec2.ProcessPrefix+"%d-%d-%d", os.Getpid(), r.Slot.Slot, c.next)
 	args := make([]string, len(c.cfg.Command))
 	for i, a := range c.cfg.Command {
 		args[i] = strings.ReplaceAll(a, "{name}", name)
 	}
+
 	cmd := exec.Command(args[0], args[1:]...)
 	if c.cfg.Env != nil {
 		cmd.Env = c.cfg.Env(name)
@@ -122,11 +125,13 @@ func (c *Cloud) Launch(_ context.Context, r ec2.Request) (ec2.Instance, error) {
 	if err := cmd.Start(); err != nil {
 		return ec2.Instance{}, &ec2.Refusal{Kind: ec2.Invalid, Code: "NotStarted", Text: err.Error()}
 	}
+
 	x := &process{pid: cmd.Process.Pid, token: r.Token, done: make(chan struct{}), Instance: ec2.Instance{
 		ID: name, State: ec2.Running, Offer: r.Offer, Slot: r.Slot.Slot, Gen: r.Gen, LaunchedAt: c.cfg.Now(), Address: "pid " + strconv.Itoa(cmd.Process.Pid),
 	}}
 	c.list, c.tokens[r.Token] = append(c.list, x), x
 	c.save()
+
 	c.goroutines.Go(func() {
 		err := cmd.Wait()
 		c.mu.Lock()
@@ -134,6 +139,7 @@ func (c *Cloud) Launch(_ context.Context, r ec2.Request) (ec2.Instance, error) {
 		c.recordExit(x, err)
 		c.save()
 	})
+
 	return x.Instance, nil
 }
 
@@ -158,12 +164,14 @@ func (c *Cloud) stop(x *process) {
 	if x.stopped || x.State == ec2.Terminated {
 		return
 	}
+
 	x.stopped = true
 	if err := interrupt(x.pid); err != nil {
 		c.cfg.Log.Warn("process cannot be signalled, killing it", "instance", x.ID, "err", err)
 		kill(x.pid)
 		return
 	}
+
 	c.goroutines.Go(func() {
 		if !c.waitForExit(x, c.cfg.StopTime) {
 			c.cfg.Log.Warn("process did not exit in time, killing it", "instance", x.ID)
