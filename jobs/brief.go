@@ -55,6 +55,7 @@ func (b *Brief) Read() error {
 	if err != nil {
 		return err
 	}
+
 	b.inputs = nil
 	add := func(c Content) {
 		for _, has := range b.inputs {
@@ -66,6 +67,7 @@ func (b *Brief) Read() error {
 			b.inputs = append(b.inputs, c)
 		}
 	}
+
 	if a.Input != "" {
 		sum, err := ParseValue(a.Input)
 		if err != nil {
@@ -73,6 +75,7 @@ func (b *Brief) Read() error {
 		}
 		add(Content{Sum: sum, Size: b.Input})
 	}
+
 	for _, f := range a.Files {
 		c, err := f.Content()
 		if err != nil {
@@ -80,6 +83,7 @@ func (b *Brief) Read() error {
 		}
 		add(c)
 	}
+
 	return nil
 }
 
@@ -90,6 +94,7 @@ func (b *Brief) Sums() (input, files []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if a.Input != "" {
 		sum, err := ParseValue(a.Input)
 		if err != nil {
@@ -97,6 +102,7 @@ func (b *Brief) Sums() (input, files []byte, err error) {
 		}
 		input = sum[:]
 	}
+
 	seen := map[Value]bool{}
 	for _, f := range a.Files {
 		c, err := f.Content()
@@ -108,6 +114,7 @@ func (b *Brief) Sums() (input, files []byte, err error) {
 			files = append(files, c.Sum[:]...)
 		}
 	}
+
 	return input, files, nil
 }
 
@@ -153,12 +160,14 @@ func mergeBriefs(a, b *Row, m *Job) *Brief {
 	if m.Purged || m.Kind == "" { // deleted by a user, or a hash job
 		return nil
 	}
+
 	of := func(r *Row) *Brief {
 		if r.Job.V1 != m.V1 || r.Job.Missing != m.Missing {
 			return nil
 		}
 		return r.Brief
 	}
+
 	x, y := of(a), of(b)
 	best := x
 	if x == nil || y != nil && cmpBriefs(x, y) < 0 {
@@ -167,16 +176,19 @@ func mergeBriefs(a, b *Row, m *Job) *Brief {
 	if best == nil {
 		return nil
 	}
+
 	out := *best
 	if x != nil && y != nil {
 		out.Run.mergeStarts(&x.Run, &y.Run)
 	}
+
 	out.Output, out.OutputType = 0, ""
 	if !m.needsHeaders() {
 		out.Headers = nil
 	} else if x != nil && y != nil {
 		out.Headers = mergeHeaders(x.Headers, y.Headers)
 	}
+
 	for _, r := range []struct {
 		brief *Brief
 		job   *Job
@@ -185,6 +197,7 @@ func mergeBriefs(a, b *Row, m *Job) *Brief {
 			out.Output, out.OutputType = max(out.Output, r.brief.Output), max(out.OutputType, r.brief.OutputType)
 		}
 	}
+
 	if out.equal(best) {
 		return best
 	}

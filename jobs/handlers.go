@@ -40,6 +40,7 @@ func (p *Program) checkHandlers() error {
 		}
 		return nil
 	}
+
 	switch {
 	case p.As == "":
 		return Invalid("body", "as", "value_error.missing", "is empty; name the client whose jobs the handlers get, as in --as web")
@@ -56,6 +57,7 @@ func (p *Program) checkHandlers() error {
 	case len(p.Serves) > MaxServedKinds:
 		return Invalid("body", "serves", "value_error.list.max_items", "has %d kinds, at most %d are allowed", len(p.Serves), MaxServedKinds)
 	}
+
 	for i, kind := range p.Serves {
 		if err := CheckKind("body", kind); err != nil {
 			return err
@@ -67,6 +69,7 @@ func (p *Program) checkHandlers() error {
 			return Invalid("body", "serves", "value_error.list.unique_items", "names the kind %s twice", kind)
 		}
 	}
+
 	return nil
 }
 

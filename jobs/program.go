@@ -75,6 +75,7 @@ func (p Program) Order(files []OrderFile) (Order, error) {
 	if err := cmp.Or(CheckKind("path", p.Kind()), p.Needs.Check("body"), p.checkHandlers()); err != nil {
 		return Order{}, err
 	}
+
 	if p.HasHandlers() {
 		p.Name = handlerRowPrefix + p.Name
 	}
@@ -112,22 +113,26 @@ func (p *Program) Run(job Action) (Action, error) {
 	refuse := func(what string) (Action, error) {
 		return Action{}, Errorf(CodeForbidden, "%s is a registered program, and its jobs may not choose %s: leave that out, or use a kind of your own", p.Name, what)
 	}
+
 	switch {
 	case job.Program != "" && job.Program != p.Name:
 		return refuse(fmt.Sprintf("another program (%q)", Clip(job.Program)))
 	case len(job.Env) > 0:
 		return refuse("environment variables")
 	}
+
 	a := Action{Kind: job.Kind, Program: p.Command[0], Input: job.Input, Files: slices.Clone(p.Files), Steered: len(job.Args)+len(job.Files) > 0}
 	for _, f := range p.Files {
 		if IsLibrary(f.Path) {
 			a.Libraries = append(a.Libraries, f.Path)
 		}
 	}
+
 	for _, word := range p.Command[1:] {
 		a.Args = append(a.Args, Arg(word))
 	}
 	a.Args = append(a.Args, job.Args...)
+
 	for _, f := range job.Files {
 		if slices.Contains(p.Files, f) {
 			continue
@@ -137,9 +142,11 @@ func (p *Program) Run(job Action) (Action, error) {
 		}
 		a.Files = append(a.Files, f)
 	}
+
 	if err := a.checkFiles(); err != nil {
 		return refuse("files that conflict with the registered files (" + err.Error() + ")")
 	}
+
 	return a, nil
 }
 

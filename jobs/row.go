@@ -44,6 +44,7 @@ func (j Job) Hash() int64 {
 			u(0)
 		}
 	}
+
 	b = append(b, j.ID[:]...)
 	b = append(b, j.V1[:]...)
 	u(j.Iterations)
@@ -64,6 +65,7 @@ func (j Job) Hash() int64 {
 	u(uint64(j.Lost))
 	s(j.Home)
 	u(j.OwnEpoch)
+
 	// Later releases added the fields below. Each group is hashed only if it is set, so that a row without it keeps
 	// its hash. All groups but the first begin with a marker, so that one group cannot be mistaken for another.
 	if j.Keep > 0 || j.ResumedFrom > 0 {
@@ -86,6 +88,7 @@ func (j Job) Hash() int64 {
 		f(j.Missing)
 		f(j.Expired)
 	}
+
 	sum := sha256.Sum256(b)
 	return int64(binary.LittleEndian.Uint64(sum[:8]))
 }

@@ -147,14 +147,17 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 		return got, fmt.Errorf("run a program: %w", err)
 	}
 	defer s.close()
+
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+
 	var stdout, stderr *Tail
 	if c.Log != nil {
 		stdout, stderr = &c.Log.Stdout, &c.Log.Stderr
 	} else {
 		stderr = new(Tail)
 	}
+
 	var outputErr error
 	s.stdout.copyTo, s.stderr.copyTo = c.CopyStdout, c.CopyStderr
 	s.readStdout = func() {
@@ -172,6 +175,7 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	s.readStderr = func() {
 		_ = stderr.fill(&s.stderr, limits.Stderr) // after an error the tail is merely shorter
 	}
+
 	if r.expectsLargeOutput.Load() {
 		s.stdout.grow()
 	}
@@ -180,12 +184,14 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	} else {
 		s.start()
 	}
+
 	cancelTimeout := func() {}
 	startTimeout := func() {
 		if limits.Timeout > 0 {
 			cancelTimeout = r.clock.afterFunc(limits.Timeout, func() { stop(errTimeout) })
 		}
 	}
+
 	isClosed := false
 	if c.Sandbox != nil {
 		startTimeout()
@@ -195,6 +201,7 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	}
 	cancelTimeout()
 	s.finish(isClosed)
+
 	got.Stderr = stderr.recent[max(0, len(stderr.recent)-limits.Stderr):]
 	got.Exit.TimedOut = got.Exit.Stopped && context.Cause(ctx) == errTimeout
 	if c.KeepChildren {
@@ -203,10 +210,12 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 	} else {
 		got.Exit.HasSurvivor = s.stdout.hasOpenWriter || s.stderr.hasOpenWriter
 	}
+
 	r.isShortProgram.Store(got.Exit.Took < shortProgramTime && got.Output != nil && got.Output.Size() < smallOutputBytes)
 	// Large pipes count against a per-user limit, so the next program starts with one only if this program
 	// was fast and had a large output.
 	r.expectsLargeOutput.Store(got.Exit.Took < 10*shortProgramTime && got.Output != nil && got.Output.Size() > smallOutputBytes)
+
 	if err = cmp.Or(err, outputErr); err != nil && got.Output != nil {
 		_ = got.Output.Close() // err takes precedence
 		got.Output = nil
@@ -235,6 +244,7 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		}
 		large.release()
 	}()
+
 	p, _ := from.(*pipe)
 	usePool := func() {
 		large = &pooledBuffer{buf: buffers.Get().(*[MemoryBytes + 1]byte)}
@@ -243,6 +253,7 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 	if p != nil && p.isLarge {
 		usePool()
 	}
+
 	for len(head) <= MemoryBytes {
 		n, err := from.Read(head[len(head):min(cap(head), MemoryBytes+1)])
 		head = head[:len(head)+n]
@@ -250,6 +261,7 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		if int64(len(head)) > max {
 			return nil, ErrTooLarge
 		}
+
 		if err == io.EOF && large != nil && len(head) < smallOutputBytes {
 			head = bytes.Clone(head) // the pool gets the buffer back at once
 			tail.setView(nil, 0, head)
@@ -264,6 +276,7 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		if err != nil {
 			return nil, fmt.Errorf("read the output of a program: %w", err)
 		}
+
 		switch {
 		case len(head) < cap(head) || large != nil:
 		case len(head) >= smallOutputBytes:
@@ -275,6 +288,7 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 			head = append(make([]byte, 0, min(16*len(head), smallOutputBytes)), head...)
 		}
 	}
+
 	isCallerOwned := spill != nil
 	if !isCallerOwned {
 		spill = func() (*os.File, error) { return createUnnamed(dir) }
@@ -283,6 +297,7 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 	if err != nil {
 		return nil, fmt.Errorf("save the program's output: %w", err)
 	}
+
 	_, err = file.Write(head)
 	size := int64(len(head))
 	for buf, ended := head[:MemoryBytes], false; err == nil && !ended && size <= max; {
@@ -293,6 +308,7 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 			more, rerr = from.Read(buf[n:])
 			n += more
 		}
+
 		ended = rerr == io.EOF || rerr == io.ErrUnexpectedEOF
 		if !ended {
 			err = rerr
@@ -302,6 +318,7 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		}
 		size += int64(n)
 	}
+
 	if err == nil && size > max {
 		err = ErrTooLarge
 	}
@@ -309,6 +326,7 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		if !isCallerOwned {
 			_ = file.Close() // err takes precedence
 		}
+
 		if e, ok := errors.AsType[*fs.PathError](err); ok { // the file is unlinked, so report its directory
 			where := cmp.Or(dir, os.TempDir())
 			if isCallerOwned {
@@ -318,6 +336,7 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		}
 		return nil, err
 	}
+
 	return &Output{SectionReader: io.NewSectionReader(file, 0, size), file: file, isUserFile: isCallerOwned, isCallerOwned: isCallerOwned}, nil
 }
 
@@ -342,6 +361,7 @@ func LastLine(stderr []byte) string {
 		for begin > 0 && stderr[begin-1] != '\n' && stderr[begin-1] != '\r' {
 			begin--
 		}
+
 		line := bytes.TrimLeft(stderr[begin:end], " \t")
 		if len(line) > 0 {
 			if len(line) > maxLen {
@@ -351,7 +371,9 @@ func LastLine(stderr []byte) string {
 			}
 			return string(line)
 		}
+
 		end = begin - 1
 	}
+
 	return ""
 }

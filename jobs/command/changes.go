@@ -41,6 +41,7 @@ func watchChanges(dir string, isOverlay bool) func() []string {
 				}
 			}
 		}
+
 		slices.Sort(names)
 		return slices.Compact(names)
 	}
@@ -75,6 +76,7 @@ func takeSnapshot(root string, backdate, isOverlay bool) snapshot {
 			}
 		}
 	}
+
 	walk(".")
 	return s
 }

@@ -78,6 +78,7 @@ func SocketPair() (*net.UnixConn, *os.File, error) {
 	if err != nil {
 		return nil, nil, os.NewSyscallError("socketpair", err)
 	}
+
 	ours, theirs := os.NewFile(uintptr(pair[0]), "parent"), os.NewFile(uintptr(pair[1]), "child")
 	defer ours.Close() // FileConn has a copy
 	socket, err := net.FileConn(ours)
@@ -94,14 +95,17 @@ func connect(noSubreaper bool, extraFiles []*os.File) (*connection, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	socket, theirs, err := SocketPair()
 	if err != nil {
 		return nil, err
 	}
 	defer theirs.Close()
+
 	process := exec.Command(self, Argument)
 	process.Args[0] = "workmanager"
 	process.Stderr = os.Stderr
+
 	// Programs can read the supervisor's environment, so this process's variables are not passed on.
 	// Two of the supervisor's threads block in system calls. GOMAXPROCS=3 leaves a spare processor, so that the Go
 	// runtime does not preempt those threads.
@@ -115,12 +119,14 @@ func connect(noSubreaper bool, extraFiles []*os.File) (*connection, error) {
 	if len(extraFiles) > 0 {
 		process.Env = append(process.Env, inheritedEnv+"="+encodeInherited(extraFiles))
 	}
+
 	process.ExtraFiles = append([]*os.File{theirs}, extraFiles...)
 	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that Ctrl-C and Ctrl-Z do not reach the supervisor
 	if err := process.Start(); err != nil {
 		_ = socket.Close() // nothing was sent
 		return nil, err
 	}
+
 	c := &connection{process: process, socket: socket, starting: make(chan struct{}, maxStarting), done: make(chan struct{}), calls: map[uint64]*call{}}
 	c.encoder = gob.NewEncoder(&c.encoded)
 	c.writeMsg = c.socket.WriteMsgUnix
@@ -161,10 +167,12 @@ func (c *connection) receive() {
 func (c *connection) deliver(r report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	call := c.calls[r.ID]
 	if call == nil {
 		return
 	}
+
 	if call.isStarting {
 		call.isStarting = false
 		<-c.starting
@@ -175,6 +183,7 @@ func (c *connection) deliver(r report) {
 			call.onStart()
 		}
 	}
+
 	if !r.IsRunning {
 		call.reports <- r // does not block: a call has only one such report outstanding
 	}
@@ -198,6 +207,7 @@ func (c *connection) killOrphans() {
 	if len(pipes) == 0 {
 		return
 	}
+
 	// Kill the processes that hold a program's pipes. That finds daemons, and a program whose PID was not yet
 	// reported. Processes older than the supervisor are spared: such a process, for example an ssh master, was not
 	// started by a program, and has only been passed a descriptor.
@@ -213,6 +223,7 @@ func (c *connection) killOrphans() {
 			sendSignal(p.pid, syscall.SIGKILL)
 		}
 	}
+
 	tree := newProcessTree(all)
 	for group := range groups {
 		sendSignal(-group, syscall.SIGKILL)
@@ -265,10 +276,12 @@ func (c *Command) descriptor(copyTo io.Writer, p *pipe) int {
 func (c *connection) send(o controlMessage, fds ...int) {
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
+
 	var rights []byte
 	if len(fds) > 0 {
 		rights = syscall.UnixRights(fds...)
 	}
+
 	if o.Op == opStart {
 		o.HasEnv = c.env == nil || !slices.Equal(o.Env, c.env)
 		if o.HasEnv {
@@ -277,6 +290,7 @@ func (c *connection) send(o controlMessage, fds ...int) {
 			o.Env = nil
 		}
 	}
+
 	c.encoded.Reset()
 	err := c.encoder.Encode(o)
 	if err == nil {

@@ -50,6 +50,7 @@ func (o *initRequest) run() (r initReport, err error) {
 	closeDescriptorsOnExec()
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM)
+
 	overlayBytes, err := makeRoot(o.Dir, o.Limits.Memory)
 	if err := cmp.Or(err, makeLoopback()); err != nil {
 		return r, err
@@ -58,10 +59,12 @@ func (o *initRequest) run() (r initReport, err error) {
 	if err != nil {
 		return r, err
 	}
+
 	if o.ListChanges {
 		changes := watchChanges(SandboxDir, overlayBytes > 0)
 		defer func() { r.Exit.Changed = changes() }()
 	}
+
 	shrinkResidentSet()
 	var pid int
 	started := make(chan struct{})
@@ -74,16 +77,19 @@ func (o *initRequest) run() (r initReport, err error) {
 	if err != nil || r.Errno != 0 {
 		return r, err
 	}
+
 	r.Exit = watchProgram(pid, m, stop)
 	if !r.Exit.Stopped && r.Exit.Limit == "" {
 		o.watchChildren(&r.Exit, pid, m, stop)
 	}
+
 	var reaped syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &reaped) // fails only for invalid arguments
 	r.Exit.Usage = usageOf(&reaped)
 	if r.Exit.Limit != "" { // the program may still be running
 		r.Exit.Usage = r.Exit.plus(newProcessTree(listProcesses()).measureDescendants(1))
 	}
+
 	return r, nil
 }
 
@@ -97,11 +103,13 @@ func (o *initRequest) watchChildren(e *Exit, group int, m *meter, stop <-chan os
 		if len(holders) == 0 { // a holder may have forked and exited during the scan
 			holders = findHolders(inspectPipes(listDescendants(1)), pipes, group)
 		}
+
 		isExpired := o.ChildWait > 0 && time.Since(start) >= o.ChildWait
 		if len(holders) == 0 || isStopped || isExpired {
 			e.Killed = names(holders)
 			return
 		}
+
 		select {
 		case <-stop:
 			isStopped = true
@@ -117,6 +125,7 @@ func (o *initRequest) start() (pid int, errno syscall.Errno, err error) {
 	if err := confineThread(o.CPUs); err != nil {
 		return 0, 0, err
 	}
+
 	attr := &syscall.ProcAttr{Dir: SandboxDir, Env: o.Env, Files: []uintptr{programStdin, programStdout, programStderr}, Sys: &syscall.SysProcAttr{Setpgid: true, Ptrace: true}}
 	if os.Geteuid() == 0 {
 		attr.Sys.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
@@ -130,6 +139,7 @@ func (o *initRequest) start() (pid int, errno syscall.Errno, err error) {
 			}
 		}
 	}
+
 	if pid, err = syscall.ForkExec(o.Path, o.Args, attr); err != nil {
 		errno, _ = errors.AsType[syscall.Errno](err)
 		return 0, errno, err
@@ -137,6 +147,7 @@ func (o *initRequest) start() (pid int, errno syscall.Errno, err error) {
 	if reap(pid).Signaled() { // exec failed past the point of no return
 		return 0, syscall.ENOEXEC, nil
 	}
+
 	var rlimit unix.Rlimit
 	err = unix.Getrlimit(unix.RLIMIT_NPROC, &rlimit)
 	n := min(rlimit.Max, uint64(o.Limits.Processes+processLimitMargin))
@@ -150,6 +161,7 @@ func (o *initRequest) start() (pid int, errno syscall.Errno, err error) {
 	); err != nil {
 		return 0, 0, fmt.Errorf("set the limits of the program: %w", err)
 	}
+
 	return pid, 0, unix.PtraceDetach(pid)
 }
 
@@ -166,6 +178,7 @@ func reap(pid int) (status syscall.WaitStatus) {
 func watchProgram(pid int, m *meter, stop <-chan os.Signal) (e Exit) {
 	ended := make(chan syscall.WaitStatus, 1)
 	go func() { ended <- reap(pid) }()
+
 	for running := true; running && e.Limit == ""; {
 		select {
 		case <-stop:
@@ -180,6 +193,7 @@ func watchProgram(pid int, m *meter, stop <-chan os.Signal) (e Exit) {
 		}
 		e.Limit = m.checkLimits()
 	}
+
 	return e
 }
 

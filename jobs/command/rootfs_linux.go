@@ -32,11 +32,13 @@ var hostPaths = []string{
 // A program's writes therefore never reach a disk. overlayBytes is the result of mountJobDir.
 func makeRoot(dir string, freeBytes int64) (overlayBytes int64, err error) {
 	defer unix.Umask(unix.Umask(0o022))
+
 	source, err := os.OpenRoot(dir) // open dir before the new root hides it
 	if err != nil {
 		return 0, err
 	}
 	defer source.Close()
+
 	if err := mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return 0, err
 	}
@@ -46,10 +48,12 @@ func makeRoot(dir string, freeBytes int64) (overlayBytes int64, err error) {
 	if err := os.Chdir(dir); err != nil {
 		return 0, err
 	}
+
 	overlayBytes, err = mountJobDir(source)
 	if err := cmp.Or(err, mountHostPaths(), makeSystemFiles(), mountWritable("tmp"), mountWritable("dev/shm")); err != nil {
 		return 0, err
 	}
+
 	var s unix.Statfs_t
 	if err := unix.Statfs(".", &s); err != nil {
 		return 0, err
@@ -58,9 +62,11 @@ func makeRoot(dir string, freeBytes int64) (overlayBytes int64, err error) {
 	if err := cmp.Or(mount("", ".", "", unix.MS_REMOUNT|baseMountFlags, size), mount("proc", "proc", "proc", baseMountFlags|unix.MS_NOEXEC, "")); err != nil {
 		return 0, err
 	}
+
 	if err := cmp.Or(unix.PivotRoot(".", "."), unix.Unmount(".", unix.MNT_DETACH), os.Chdir("/")); err != nil {
 		return 0, fmt.Errorf("change the root: %w", err)
 	}
+
 	return overlayBytes, makeReadOnly("/", 0)
 }
 
@@ -82,9 +88,11 @@ func mountJobDir(source *os.Root) (overlayBytes int64, err error) {
 		}
 		return err
 	})
+
 	if err == nil && overlayBytes >= minOverlayBytes && mountOverlay(source, names, hasDirs) == nil {
 		return overlayBytes, nil
 	}
+
 	return 0, cmp.Or(err, os.CopyFS("."+SandboxDir, source.FS()), mountWritable("."+SandboxDir))
 }
 
@@ -95,6 +103,7 @@ func mountOverlay(source *os.Root, names []string, hasDirs bool) error {
 		return err
 	}
 	defer lower.Close()
+
 	err = cmp.Or(os.MkdirAll(upper, 0o755), os.Mkdir(work, 0o700), os.Mkdir("."+SandboxDir, 0o755), os.Lchown(upper, nobody, nobody))
 	if hasDirs { // removing a directory of the lower layer needs user attributes, which tmpfs has from Linux 6.6
 		err = cmp.Or(err, unix.Setxattr(work, "user.test", nil, 0))
@@ -105,6 +114,7 @@ func mountOverlay(source *os.Root, names []string, hasDirs bool) error {
 	if err != nil {
 		return err
 	}
+
 	return mount("overlay", "."+SandboxDir, "overlay", baseMountFlags, fmt.Sprintf("userxattr,lowerdir=/proc/self/fd/%d,upperdir=%s,workdir=%s", lower.Fd(), upper, work))
 }
 
@@ -121,11 +131,13 @@ func mountHostPaths() error {
 			default:
 				err = cmp.Or(os.MkdirAll("."+filepath.Dir(name), 0o755), os.WriteFile("."+name, nil, 0o644))
 			}
+
 			if err := cmp.Or(err, mount(name, "."+name, "", unix.MS_BIND|unix.MS_REC, ""), makeReadOnly("."+name, unix.AT_RECURSIVE)); err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }
 

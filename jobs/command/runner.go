@@ -160,22 +160,27 @@ func (r *Runner) Prepare() { _, _ = r.connection() } // Capture tries again, and
 func (r *Runner) connection() (*connection, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.conn != nil && r.conn.isAlive() {
 		return r.conn, nil
 	}
+
 	// Once Renew has been called, a dead supervisor is not replaced: other processes rely on its watchdog, and may
 	// already assume that all programs have ended.
 	if r.isWatched.Load() {
 		return nil, ErrSupervisorGone
 	}
+
 	conn, err := connect(r.noSubreaper, r.ExtraFiles)
 	if err != nil {
 		return nil, fmt.Errorf("start the supervisor: %w", err)
 	}
+
 	r.conn = conn
 	if r.isSuspended {
 		conn.request(opSuspend)
 	}
+
 	return conn, nil
 }
 
@@ -224,10 +229,12 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 	if err != nil {
 		return exit, false, err
 	}
+
 	if c.ListChanges {
 		changes := watchChanges(c.Dir, false)
 		defer func() { exit.Changed = changes() }()
 	}
+
 	call := conn.register(&call{isStarting: true, onStart: onStart, streams: s})
 	defer conn.unregister(call)
 	paused := r.clock.pausedTime()
@@ -237,6 +244,7 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		return Exit{Stopped: true, Start: time.Now()}, false, nil
 	}
 	s.closeWriters()
+
 	cancelStop := context.AfterFunc(ctx, func() {
 		if isLimitExceeded(ctx) {
 			conn.measure(call)
@@ -253,6 +261,7 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 	case end.Error != "":
 		return exit, false, startError(errors.New(end.Error))
 	}
+
 	exit = Exit{
 		Code: end.Code, Signal: end.Signal, Stopped: end.Stopped, NeedsTerminal: end.NeedsTerminal, Usage: end.Usage,
 		Start: time.Unix(0, end.Start), Took: max(0, end.Took-(r.clock.pausedTime()-paused)),
@@ -260,10 +269,12 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 	if u := call.measured.Load(); u != nil {
 		exit.Usage = exit.maxWith(*u)
 	}
+
 	isClosed = !s.hasWriters()
 	if c.KeepChildren && !exit.Stopped && !exit.NeedsTerminal {
 		return exit, isClosed || s.waitFor(lateOutputTime), nil
 	}
+
 	var holders []process
 	if !isClosed && !exit.Stopped && !exit.NeedsTerminal {
 		isClosed = r.waitForChildren(ctx, c, conn, s, &exit)
@@ -274,17 +285,20 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		// Send opFinish below even if the group is empty. Its answer shows that the supervisor did not die during the wait.
 		end.HasGroup = true
 	}
+
 	if end.HasGroup && c.GroupWait > 0 && !exit.Stopped && !exit.NeedsTerminal {
 		elapsed := r.clock.stopwatch()
 		members := r.waitForGroup(ctx, conn, end.PID, c.GroupWait)
 		members = slices.DeleteFunc(members, func(p process) bool { return hasPID(holders, p.pid) })
 		exit.Took += elapsed()
 		exit.KilledInGroup = names(members)
+
 		// If the timeout ended the wait, the program's exit status stands. If ctx ended for another reason while
 		// members were still running, the job is incomplete, and counts as stopped.
 		isInterrupted := ctx.Err() != nil && context.Cause(ctx) != errTimeout
 		exit.Stopped = isInterrupted && len(members) > 0
 	}
+
 	if end.HasGroup {
 		conn.send(controlMessage{Op: opFinish, ID: call.id, KillAll: r.Exclusive})
 		if end, err = conn.await(call); err != nil {
@@ -292,12 +306,14 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		}
 		exit.NeedsTerminal = exit.NeedsTerminal || end.NeedsTerminal
 	}
+
 	for tries := 0; !isClosed && tries < maxHolderKills; tries++ {
 		isClosed = s.waitFor(holderExitTime)
 		if !isClosed && len(conn.killHolders(call)) == 0 {
 			break
 		}
 	}
+
 	return exit, isClosed, nil
 }
 
@@ -319,6 +335,7 @@ func (r *Runner) waitForChildren(ctx context.Context, c Command, conn *connectio
 	if limit := r.childWait(c); limit > 0 {
 		defer r.clock.afterFunc(limit, func() { close(expired) })()
 	}
+
 	s.start()
 	select {
 	case <-s.done:
@@ -327,6 +344,7 @@ func (r *Runner) waitForChildren(ctx context.Context, c Command, conn *connectio
 	case <-conn.done:
 	}
 	exit.Took += elapsed()
+
 	isClosed := !s.hasWriters()
 	// Without WaitChildren the program's own exit is the result, and a timeout only shortens the wait.
 	cause := context.Cause(ctx)

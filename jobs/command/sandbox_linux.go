@@ -46,13 +46,16 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	if err != nil {
 		return Exit{}, fmt.Errorf("%w: choose CPUs: %w", ErrSandbox, err)
 	}
+
 	stdout, stderr := s.stdout.takeWrite(), s.stderr.takeWrite()
 	defer stdout.Close()
 	defer stderr.Close()
+
 	var reply bytes.Buffer
 	p := exec.CommandContext(ctx, "/proc/self/exe", initArgument)
 	p.Args[0], p.Env, p.Stdout = "workmanager", []string{"GOMAXPROCS=2"}, &reply
 	p.ExtraFiles, p.SysProcAttr = []*os.File{c.Stdin, stdout, stderr}, namespaces()
+
 	var measured Usage // needs no lock: p.Cancel, which sets it, returns before p.Wait does
 	p.WaitDelay = max(c.Grace, 0)
 	p.Cancel = func() error {
@@ -64,6 +67,7 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 		}
 		return p.Process.Signal(syscall.SIGTERM)
 	}
+
 	initStdin, err := p.StdinPipe()
 	if err == nil {
 		err = p.Start()
@@ -74,6 +78,7 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	if err == nil {
 		err = errors.Join(gob.NewEncoder(initStdin).Encode(initRequest{c.Path, c.Dir, c.Args, c.Env, *c.Sandbox, cpus, childWait, c.ListChanges}), p.Wait())
 	}
+
 	var r initReport
 	switch noReport := gob.NewDecoder(&reply).Decode(&r) != nil; {
 	case noReport && ctx.Err() == nil:
@@ -85,12 +90,14 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	case r.Error != "":
 		return Exit{}, fmt.Errorf("%w: %s", ErrSandbox, r.Error)
 	}
+
 	r.Exit.Stopped = r.Exit.Stopped && ctx.Err() != nil // a SIGTERM that the program itself sent to PID 1 does not count
 	// ctx ended while children of the exited program were still running, so they were killed. As in waitForChildren,
 	// the program then counts as stopped, unless the cause is a timeout and c.WaitChildren is false.
 	if len(r.Exit.Killed) > 0 && ctx.Err() != nil {
 		r.Exit.Stopped = r.Exit.Stopped || c.WaitChildren || context.Cause(ctx) != errTimeout
 	}
+
 	r.Exit.Start = began
 	r.Exit.Took = time.Since(began)
 	r.Exit.Usage = r.Exit.maxWith(measured)
@@ -137,16 +144,19 @@ func claimCPUs(n int) (cpus []int, release func(), err error) {
 			_ = unix.Close(fd) // nothing was written
 		}
 	}
+
 	var allowed unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
 		return nil, release, err
 	}
+
 	const setSize = 1024
 	for i := 0; len(cpus) < min(n, allowed.Count()); i++ {
 		cpu, turn := i%setSize, i/setSize // turn numbers the claims of one CPU, from 0
 		if !allowed.IsSet(cpu) || slices.Contains(cpus, cpu) {
 			continue
 		}
+
 		fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
 			return nil, release, err
@@ -156,8 +166,10 @@ func claimCPUs(n int) (cpus []int, release func(), err error) {
 			_ = unix.Close(fd) // nothing was written
 			continue
 		}
+
 		cpus, claims = append(cpus, cpu), append(claims, fd)
 	}
+
 	return cpus, release, nil
 }
 

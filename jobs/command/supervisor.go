@@ -40,18 +40,22 @@ func Supervise() {
 	if len(os.Args) != 2 || os.Args[1] != Argument {
 		return
 	}
+
 	if _, err := syscall.Getsockname(runnerFD); err != nil {
 		fmt.Fprintln(os.Stderr, "workmanager: this command is for workers only:", err)
 		os.Exit(2)
 	}
+
 	closeDescriptorsOnExec()
 	subreaperErr := errors.ErrUnsupported
 	if os.Getenv(noSubreaperEnv) == "" {
 		subreaperErr = becomeSubreaper()
 	}
+
 	// Only the Runner ends the supervisor. These signals are caught and dropped instead of ignored, because
 	// programs would inherit SIG_IGN.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+
 	s := &supervisor{reports: gob.NewEncoder(os.NewFile(runnerFD, "runner")), hasChild: make(chan struct{}, 1), programs: map[uint64]*program{}, groups: map[int]*program{}}
 	s.terminated = make(chan os.Signal, 1)
 	signal.Notify(s.terminated, syscall.SIGTERM)
@@ -59,6 +63,7 @@ func Supervise() {
 	if subreaperErr != nil {
 		s.send(report{SubreaperError: subreaperErr.Error()})
 	}
+
 	shrinkResidentSet()
 	go s.reap()
 	go s.inspect()
@@ -119,6 +124,7 @@ func (s *supervisor) serve() {
 			s.start(o, socket.take(3))
 			continue
 		}
+
 		s.mu.Lock()
 		switch {
 		case err != nil:
@@ -165,6 +171,7 @@ func (r *controlReader) Read(p []byte) (int, error) {
 	case n == 0:
 		return 0, io.EOF
 	}
+
 	messages, err := syscall.ParseSocketControlMessage(r.oob[:oobn])
 	for _, m := range messages {
 		fds, err := syscall.ParseUnixRights(&m)
@@ -180,6 +187,7 @@ func (r *controlReader) Read(p []byte) (int, error) {
 		}
 		r.fds = append(r.fds, fds...)
 	}
+
 	return n, err
 }
 
@@ -219,9 +227,11 @@ func (s *supervisor) killRunning() {
 func (s *supervisor) start(o controlMessage, fds []int) {
 	s.forkMu.Lock()
 	defer s.forkMu.Unlock()
+
 	if o.HasEnv {
 		s.env = (&exec.Cmd{Env: append([]string{}, o.Env...)}).Environ() // removes duplicates
 	}
+
 	p := &program{id: o.ID, start: time.Now(), keepsChildren: o.KeepChildren, isExclusive: o.KillAll}
 	// If fewer than three descriptors arrived, the kernel dropped the others because this process has too many open files.
 	var err error = syscall.EMFILE
@@ -234,6 +244,7 @@ func (s *supervisor) start(o controlMessage, fds []int) {
 	for _, fd := range fds {
 		_ = syscall.Close(fd) // the program has copies
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keepsOrphans = s.keepsOrphans || o.KeepChildren
@@ -242,6 +253,7 @@ func (s *supervisor) start(o controlMessage, fds []int) {
 		s.send(report{ID: o.ID, Error: err.Error(), Errno: errno})
 		return
 	}
+
 	if old := s.groups[p.pid]; old != nil { // the PID was reused, so the old group is gone
 		s.removeProgram(old)
 	}
@@ -249,10 +261,12 @@ func (s *supervisor) start(o controlMessage, fds []int) {
 	if s.isSuspended {
 		sendSignal(-p.pid, syscall.SIGSTOP)
 	}
+
 	select {
 	case s.hasChild <- struct{}{}:
 	default:
 	}
+
 	s.unreported = append(s.unreported, p)
 	if len(s.unreported) >= maxStarting/2 {
 		s.reportStarts()
@@ -285,11 +299,13 @@ func (s *supervisor) stop(o controlMessage) {
 	if p == nil || p.hasExited || syscall.Kill(p.pid, 0) == syscall.ESRCH {
 		return
 	}
+
 	p.isStopped = true
 	if o.Grace != NoGrace {
 		sendSignal(-p.pid, syscall.SIGTERM)
 		sendSignal(-p.pid, syscall.SIGCONT)
 	}
+
 	time.AfterFunc(o.Grace, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -304,15 +320,18 @@ func (s *supervisor) finish(o controlMessage) {
 	if o.KillAll {
 		s.killAll()
 	}
+
 	p := s.programs[o.ID]
 	if p == nil {
 		s.send(report{ID: o.ID})
 		return
 	}
+
 	s.removeProgram(p)
 	if !o.KillAll {
 		sendSignal(-p.pid, syscall.SIGKILL)
 	}
+
 	go func() {
 		waitUntil(groupTimeout, func() bool { return !groupExists(p.pid) })
 		s.mu.Lock()
@@ -338,6 +357,7 @@ func (s *supervisor) killAll() {
 	for group := range s.groups {
 		sendSignal(-group, syscall.SIGKILL)
 	}
+
 	waitUntil(killTimeout, func() bool {
 		for _, p := range victims {
 			sendSignal(p.pid, syscall.SIGKILL)
@@ -368,6 +388,7 @@ func (s *supervisor) setSuspended(isSuspended bool) {
 	for group := range s.groups {
 		sendSignal(-group, sig)
 	}
+
 	// Signal the descendants that have left their process groups. They can fork until they are stopped, so when
 	// suspending, repeat until a scan finds no new one.
 	seen := map[int]bool{}
@@ -395,6 +416,7 @@ func (s *supervisor) reap() {
 		if err != nil {
 			continue
 		}
+
 		s.mu.Lock()
 		// An unknown PID is an orphan, or a program that s.start has not registered yet. Taking forkMu waits for that.
 		if s.groups[pid] == nil {
@@ -403,6 +425,7 @@ func (s *supervisor) reap() {
 			s.mu.Lock()
 			s.forkMu.Unlock()
 		}
+
 		switch p := s.groups[pid]; {
 		case status.Stopped():
 			// The terminal stops the whole group when any member tries to use the terminal.
@@ -450,6 +473,7 @@ func (s *supervisor) inspect() {
 	if hasTerminal {
 		_ = syscall.Close(tty) // nothing was read
 	}
+
 	var nextScan time.Time
 	for now := range time.Tick(inspectInterval) {
 		s.mu.Lock()
@@ -463,8 +487,10 @@ func (s *supervisor) inspect() {
 		if !shouldScan {
 			continue
 		}
+
 		tree := newProcessTree(listProcesses())
 		nextScan = now.Add(min(100*time.Since(now), 10*time.Second)) // scanning uses about 1 % of a CPU
+
 		s.mu.Lock()
 		for _, p := range s.programs {
 			if !p.hasExited && slices.ContainsFunc(tree.descendants(p.pid), func(d process) bool { return isTerminalStop(d.stopSignal) }) {

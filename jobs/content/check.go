@@ -95,9 +95,11 @@ func (p *partialUpload) equals(sum jobs.Value) bool {
 		return false
 	}
 	defer stored.Close()
+
 	buf := buffers.Get().(*[bufferBytes]byte)
 	defer buffers.Put(buf)
 	a, b := buf[:bufferBytes/2], buf[bufferBytes/2:]
+
 	for at := int64(0); ; at += int64(len(a)) {
 		n, errA := stored.ReadAt(a, at)
 		m, errB := p.file.ReadAt(b, at)
@@ -115,12 +117,14 @@ func (f *Files) check(ctx context.Context, sum jobs.Value, file *os.File) error 
 	if err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	last, size := f.checked[sum], f.sizes[sum[0]][sum]
 	f.mu.Unlock()
 	if last.modified.Equal(info.ModTime()) && size == info.Size() && time.Since(last.at) < checkedTTL {
 		return nil
 	}
+
 	hash, buf := sha512.New(), buffers.Get().(*[bufferBytes]byte)
 	defer buffers.Put(buf)
 	for at := int64(0); at < info.Size(); at += bufferBytes {
@@ -133,10 +137,12 @@ func (f *Files) check(ctx context.Context, sum jobs.Value, file *os.File) error 
 		}
 		hash.Write(buf[:n])
 	}
+
 	if jobs.Value(hash.Sum(nil)) == sum {
 		f.markChecked(sum, info)
 		return nil
 	}
+
 	u := f.lockBlob(sum)
 	defer f.unlockBlob(sum, u)
 	if now, err := os.Stat(f.path(sum)); err == nil && os.SameFile(now, info) { // otherwise the file was replaced meanwhile
@@ -145,6 +151,7 @@ func (f *Files) check(ctx context.Context, sum jobs.Value, file *os.File) error 
 		}
 		f.removeFromIndex(sum)
 	}
+
 	return ErrDamaged
 }
 

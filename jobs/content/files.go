@@ -64,22 +64,26 @@ func Open(dir string, opt Options) (*Files, error) {
 	if opt.StatDisk == nil {
 		opt.StatDisk = disk.Stat
 	}
+
 	f := &Files{dir: dir, opt: opt, states: map[jobs.Value]*blobState{}}
 	for i := range f.shards {
 		f.shards[i].path = filepath.Join(dir, fmt.Sprintf("%02x", i))
 		f.sizes[i] = map[jobs.Value]int64{}
 	}
+
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return f, nil // most nodes store no blob files
 	}
 	if err := f.prepare(); err != nil {
 		return nil, fmt.Errorf("open blob directory: %w", err)
 	}
+
 	for i := range f.shards {
 		if err := f.loadShard(i); err != nil {
 			return nil, fmt.Errorf("read blob directory: %w", err)
 		}
 	}
+
 	return f, nil
 }
 
@@ -88,22 +92,26 @@ func Open(dir string, opt Options) (*Files, error) {
 func (f *Files) prepare() error {
 	f.createMu.Lock()
 	defer f.createMu.Unlock()
+
 	tmp := filepath.Join(f.dir, tmpName)
 	if f.isCreated && !isDeleted(tmp) {
 		return nil
 	}
+
 	if err := os.RemoveAll(tmp); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(tmp, 0o700); err != nil {
 		return err
 	}
+
 	if err := durable.SyncDir(f.dir); err != nil {
 		return err
 	}
 	if err := durable.SyncDir(filepath.Dir(f.dir)); err != nil {
 		return err
 	}
+
 	f.isCreated = true
 	return nil
 }
@@ -120,28 +128,34 @@ func (f *Files) loadShard(i int) error {
 		return err
 	}
 	defer dir.Close()
+
 	entries, err := dir.ReadDir(-1)
 	if err != nil {
 		return err
 	}
+
 	f.shards[i].isCreated = true // Files.prepare has synced the parent directory, so the shard is durable
 	if len(entries) == 0 {
 		return nil
 	}
+
 	for _, e := range entries {
 		sum, err := jobs.ParseValue(e.Name())
 		if err != nil || int(sum[0]) != i || sum.String() != e.Name() || !e.Type().IsRegular() {
 			f.opt.Log.Warn("ignoring a file that is not a blob", "folder", f.shards[i].path)
 			continue
 		}
+
 		info, err := e.Info()
 		if err != nil {
 			return withoutPath(err)
 		}
+
 		f.mu.Lock()
 		f.addToIndex(sum, info.Size())
 		f.mu.Unlock()
 	}
+
 	return f.shards[i].sync()
 }
 

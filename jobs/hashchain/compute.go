@@ -30,6 +30,7 @@ func ComputeAll(ctx context.Context, chains []Chain[int], progress func(i int, d
 					c.Tag = i
 					e.Add(c)
 				}
+
 				e.Advance(Chunk)
 				for _, c := range e.Done() {
 					values[c.Tag] = c.Value
@@ -38,6 +39,7 @@ func ComputeAll(ctx context.Context, chains []Chain[int], progress func(i int, d
 				if e.Active() == 0 && int(next.Load()) >= len(chains) {
 					return
 				}
+
 				if time.Since(lastProgress) > 200*time.Millisecond {
 					for c := range e.All() {
 						progress(c.Tag, c.Done)
@@ -47,6 +49,7 @@ func ComputeAll(ctx context.Context, chains []Chain[int], progress func(i int, d
 			}
 		})
 	}
+
 	wg.Wait()
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)

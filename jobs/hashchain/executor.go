@@ -77,11 +77,13 @@ func (e *Executor[T]) Advance(steps uint64) uint64 {
 	if e.active == 0 {
 		return 0
 	}
+
 	k, now := e.d.byActive[e.active], e.d.concurrent[e.active]
 	n := steps
 	for _, left := range e.left[:now] {
 		n = min(n, left)
 	}
+
 	if n > 0 {
 		for lo := 0; lo < now; lo += k.lanes {
 			k.run(&e.state, lo, n)
@@ -92,16 +94,19 @@ func (e *Executor[T]) Advance(steps uint64) uint64 {
 		}
 	}
 	hashes := n * uint64(now)
+
 	for i := now; i < e.active; i++ { // waiting chains change places with running chains
 		e.swap(i, e.nextPaused%now)
 		e.nextPaused++
 	}
+
 	for i := e.active - 1; i >= 0; i-- {
 		if e.left[i] == 0 {
 			e.ended = append(e.ended, e.chain(i))
 			e.drop(i)
 		}
 	}
+
 	return hashes
 }
 

@@ -169,6 +169,7 @@ func stepTimes(ks []*kernel) []float64 {
 	const windows = 15
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	s := new(state)
 	took := make([][]float64, len(ks))
 	for range windows {
@@ -178,6 +179,7 @@ func stepTimes(ks []*kernel) []float64 {
 			took[i] = append(took[i], float64(max(threadTime()-from, 1))/Chunk)
 		}
 	}
+
 	out := make([]float64, len(ks))
 	for i, t := range took {
 		slices.Sort(t)
@@ -202,6 +204,7 @@ func partlyFilledCase(d *dispatch, chains int) benchmarkCase {
 	for i := range chains {
 		e.Add(Chain[int]{Tag: i, Iterations: 1 << 53})
 	}
+
 	first, want := seedStates(chains)
 	k := d.byActive[chains]
 	return benchmarkCase{
@@ -211,6 +214,7 @@ func partlyFilledCase(d *dispatch, chains int) benchmarkCase {
 			from := threadTime()
 			hashes = e.Advance(windowSteps)
 			spent = threadTime() - from
+
 			// Advance may have left some chains out, and swapped their lanes with those of chains that ran. So look
 			// for the expected values in all lanes, and require one for each chain that ran.
 			matches := 0
@@ -241,6 +245,7 @@ func executorOf(d *dispatch, iterations uint64) benchmarkCase {
 		done := 1 + iterations*uint64(i)/uint64(len(first))
 		e.Add(Chain[int]{Tag: i, Done: done, Iterations: iterations, Value: Value([]byte{byte(i)}, done)})
 	}
+
 	target := windowSteps * uint64(k.lanes)
 	return benchmarkCase{
 		Measurement: Measurement{Name: "executor", Kernel: k.name, Lanes: k.lanes, Chains: e.Lanes(), Iterations: iterations},
@@ -266,6 +271,7 @@ func allCores(k *kernel, n int) benchmarkCase {
 	for i := range one {
 		one[i] = bareKernel(k)
 	}
+
 	type coreResult struct {
 		spent     time.Duration
 		hashes    uint64
@@ -283,6 +289,7 @@ func allCores(k *kernel, n int) benchmarkCase {
 					defer runtime.UnlockOSThread()
 					all.Done()
 					all.Wait()
+
 					var d coreResult
 					d.isCorrect = true
 					for range coresWindows {
@@ -292,6 +299,7 @@ func allCores(k *kernel, n int) benchmarkCase {
 					out <- d
 				}()
 			}
+
 			isCorrect = true
 			rate := 0.0 // hashes per nanosecond, summed over the cores
 			for range n {
@@ -334,6 +342,7 @@ func cycleTime() float64 {
 		x *= f
 	}
 	spent := threadTime() - from
+
 	if x == 1 { // never true, since x is an odd power; keeps the compiler from removing the loop
 		oddFactor++
 	}

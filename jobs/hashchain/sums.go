@@ -78,6 +78,7 @@ func (k blockKernel) sumInLanes(left []*Message, bufs *[SumLanes][maxWriteBytes]
 	var st [8][SumLanes]uint64
 	var data [SumLanes]*byte
 	lanes := make([]stream, k.lanes)
+
 	for {
 		n, busy := maxWriteBytes, false
 		for l := range lanes {
@@ -88,6 +89,7 @@ func (k blockKernel) sumInLanes(left []*Message, bufs *[SumLanes][maxWriteBytes]
 					st[w][l] = v
 				}
 			}
+
 			data[l] = &bufs[l][0] // an idle lane hashes stale bytes
 			if len(s.piece) > 0 {
 				data[l], n, busy = &s.piece[0], min(n, len(s.piece)), true
@@ -96,6 +98,7 @@ func (k blockKernel) sumInLanes(left []*Message, bufs *[SumLanes][maxWriteBytes]
 		if !busy {
 			return
 		}
+
 		k.run(&st, &data, uint64(n/sha512.BlockSize))
 		for l := range lanes {
 			if s := &lanes[l]; len(s.piece) > 0 {

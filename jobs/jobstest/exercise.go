@@ -65,6 +65,7 @@ func Exercise(t *testing.T, seeds int, newDisk func(t testing.TB) Disk) {
 			c.run(newFixture(t, func() Disk { return newDisk(t) }))
 		})
 	}
+
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprintf("random_%d", seed), func(t *testing.T) {
 			Random(t, newDisk, seed, 500, false)
@@ -89,12 +90,14 @@ func testKeyConflict(w *fixture) {
 	small := w.a.enqueue(sub...)[0]
 	w.b.enqueue(other...)
 	w.b.record(small.ID, checkpoint(40))
+
 	twice := w.a.readChunk(w.b, 9)
 	w.a.applyChunk(twice)
 	w.a.applyChunk(twice)
 	if n := w.a.Conflicts(); n != 1 {
 		w.t.Errorf("%d conflicts after the same row came twice, want 1", n)
 	}
+
 	w.syncBoth()
 	w.checkEqual()
 	if got := w.b.row(small.ID).Job; got.V1 != small.V1 || got.Checkpoint.Done != 0 || got.Origin != "a" {
@@ -103,15 +106,18 @@ func testKeyConflict(w *fixture) {
 	if n := w.a.Conflicts() + w.b.Conflicts(); n == 0 {
 		w.t.Error("a conflict was not counted")
 	}
+
 	was := w.a.Conflicts() + w.b.Conflicts()
 	w.syncBoth()
 	if n := w.a.Conflicts() + w.b.Conflicts(); n != was {
 		w.t.Errorf("%d conflicts, were %d: one is counted once", n, was)
 	}
+
 	out, err := w.b.Enqueue(context.Background(), other)
 	if w.b.must(err); jobs.CodeOf(out[0].Err) != jobs.CodeConflict {
 		w.t.Errorf("Enqueue() of the work that lost = %+v, want a conflict", out[0])
 	}
+
 	w.a.record(small.ID, complete(jobs.Value{3}))
 	w.syncBoth()
 	w.checkEqual()
@@ -201,6 +207,7 @@ func testManyRows(w *fixture) {
 		w.b.restart() // empties b's cache of open rows
 		w.a.enqueueOpen(round)
 		w.a.enqueueCompleted(8 - round)
+
 		for i, j := range half {
 			switch (i + round) % 4 {
 			case 0:
@@ -217,11 +224,13 @@ func testManyRows(w *fixture) {
 				w.a.enqueueCompleted(1)
 			}
 		}
+
 		w.a.pullAll(w.b, 5)
 		w.b.pullAll(w.a, 9+round)
 		w.syncBoth()
 		w.checkEqual()
 	}
+
 	a, _, _ := w.a.readResults("", 50)
 	b, _, _ := w.b.readResults("", 50)
 	if len(a) == 0 || len(a) != len(b) || int64(len(a)) != w.a.Counts().Completed {

@@ -13,6 +13,7 @@ import (
 func testFloorAppliedBeforeRows(w *fixture) {
 	job := w.a.enqueueOpen(1)[0]
 	floor := w.now.Add(time.Hour)
+
 	c := w.b.readChunk(w.a, 10)
 	c.Floor = floor
 	changed := w.b.applyChunk(c)
@@ -22,11 +23,13 @@ func testFloorAppliedBeforeRows(w *fixture) {
 	if len(changed) != 1 || changed[0].Job.Rank != jobs.Failed || changed[0].Job.Key().Before(floor) || changed[0].Via != (jobs.ID{}) {
 		w.t.Errorf("an open row below the floor came in as %+v, want it failed above the floor and to go back", changed)
 	}
+
 	if received := w.a.pullAll(w.b, 10); len(received) != 1 || received[0].Job.ID != job.ID {
 		w.t.Errorf("%v goes back, want the failed row", received)
 	}
 	w.syncBoth()
 	w.checkEqual()
+
 	c = w.b.readChunk(w.a, 10) // the floor never decreases
 	c.Floor = floor.Add(-time.Minute)
 	w.b.applyChunk(c)
@@ -76,6 +79,7 @@ func testFloorExtendsOpenRows(w *fixture) {
 	young := w.a.enqueueOpen(2)
 	gone := w.a.record(old[2].ID, cancel)
 	w.syncBoth()
+
 	head := w.b.Head()
 	w.b.must(w.b.Raise(context.Background(), floor))
 	if w.b.Head() != head+2 {
@@ -86,16 +90,19 @@ func testFloorExtendsOpenRows(w *fixture) {
 			w.t.Errorf("an open row below the floor stays as %+v", r)
 		}
 	}
+
 	if r := w.b.row(young[0].ID); !r.Job.Equal(young[0]) {
 		w.t.Errorf("a row above the floor is %+v, was %+v", r, young[0])
 	}
 	if n := w.b.expire(); n != 0 || !w.b.has(gone.ID) {
 		w.t.Errorf("%d rows were dropped that ended above the floor", n)
 	}
+
 	w.b.must(w.b.Raise(context.Background(), floor)) // repeated: no effect
 	if w.b.Head() != head+2 {
 		w.t.Error("raising to the same floor changed rows")
 	}
+
 	w.syncBoth()
 	if f, _ := w.a.Floor(); !f.Equal(floor) {
 		w.t.Errorf("a has not learnt the floor with the rows: %v", f)
@@ -122,6 +129,7 @@ func testUnknownRowBelowFloor(w *fixture) {
 	w.now = w.now.Add(time.Hour)
 	kept := w.a.enqueueCompleted(1)
 	floor := w.now.Add(-time.Minute)
+
 	c := w.b.readChunk(w.a, 10)
 	c.Floor = floor
 	changed := w.b.applyChunk(c)
@@ -133,6 +141,7 @@ func testUnknownRowBelowFloor(w *fixture) {
 			w.t.Errorf("job %v is back below the floor", j.ID)
 		}
 	}
+
 	w.syncBoth()
 	w.a.expire()
 	w.checkEqual()
@@ -143,22 +152,26 @@ func testKnownRowBelowFloor(w *fixture) {
 	open := w.a.enqueueOpen(1)[0]
 	w.syncBoth()
 	ended := w.a.record(open.ID, cancel)
+
 	c := w.b.readChunk(w.a, 10)
 	c.Floor = w.now.Add(time.Hour)
 	if w.b.applyChunk(c); w.b.row(open.ID).Job.Rank != ended.Rank {
 		w.t.Errorf("the row is %+v, want its end", w.b.row(open.ID))
 	}
+
 	// Now a row that has ended on this node too, and is not dropped yet.
 	w.now = w.now.Add(3 * time.Hour)
 	other := w.a.enqueueCompleted(1)[0]
 	w.syncBoth()
 	w.b.restart()
 	w.a.record(other.ID, markPulled)
+
 	c = w.b.readChunk(w.a, 10)
 	c.Floor = other.Key().Add(time.Hour)
 	if changed := w.b.applyChunk(c); len(changed) != 1 || !w.b.row(other.ID).Job.Pulled {
 		w.t.Errorf("%v changed, the row is %+v, want it joined", changed, w.b.row(other.ID))
 	}
+
 	w.syncBoth()
 	w.checkEqual()
 	w.a.expire()
@@ -174,6 +187,7 @@ func testPromise(w *fixture) {
 	if w.a.must(err); !p.Equal(far) {
 		w.t.Errorf("Promise() without an open job = %v, want %v", p, far)
 	}
+
 	job := w.a.enqueueOpen(1)[0]
 	if job.CreatedAt.Before(far) {
 		w.t.Errorf("a job is made at %v, below the promise %v", job.CreatedAt, far)
@@ -181,11 +195,13 @@ func testPromise(w *fixture) {
 	if ended := w.a.record(job.ID, cancel); ended.GCAfter.Before(far) {
 		w.t.Errorf("a job ended with retention from %v, below the promise %v", ended.GCAfter, far)
 	}
+
 	open := w.a.enqueueOpen(2)
 	w.a.restart() // the promise (to create no rows before a time) survives a restart
 	if j := w.a.enqueueOpen(1)[0]; j.CreatedAt.Before(far) {
 		w.t.Errorf("after a restart a job is made at %v, below the promise %v", j.CreatedAt, far)
 	}
+
 	later := far.Add(2 * time.Hour)
 	p, _, err = w.a.Promise(ctx, later)
 	if w.a.must(err); !p.Equal(open[0].CreatedAt) {
@@ -194,6 +210,7 @@ func testPromise(w *fixture) {
 	if _, got := w.a.Floor(); !got.Equal(open[0].CreatedAt) {
 		w.t.Errorf("the promise is %v, want %v", got, open[0].CreatedAt)
 	}
+
 	p, _, err = w.a.Promise(ctx, w.now.Add(-time.Hour)) // the promised time never decreases
 	if w.a.must(err); !p.Equal(w.now.Add(-time.Hour)) {
 		w.t.Errorf("Promise() of the past = %v", p)
@@ -201,12 +218,14 @@ func testPromise(w *fixture) {
 	if _, got := w.a.Floor(); !got.Equal(open[0].CreatedAt) {
 		w.t.Errorf("the promise fell to %v", got)
 	}
+
 	// The peer's open rows count too.
 	w.syncBoth()
 	p, _, err = w.b.Promise(ctx, later)
 	if w.b.must(err); !p.Equal(open[0].CreatedAt) {
 		w.t.Errorf("Promise() of the other node = %v, want %v", p, open[0].CreatedAt)
 	}
+
 	w.a.must(w.a.Raise(ctx, far.Add(3*time.Hour))) // a floor above the promise acts as a promise too
 	if j := w.a.enqueueOpen(1)[0]; j.CreatedAt.Before(far.Add(3 * time.Hour)) {
 		w.t.Errorf("a job is made at %v, below the floor", j.CreatedAt)
@@ -225,6 +244,7 @@ func testRefresh(w *fixture) {
 	w.syncBoth()
 	w.now = w.now.Add(time.Hour)
 	young := w.a.enqueueOpen(1)[0]
+
 	n, err := w.a.Refresh(ctx, w.now.Add(-time.Minute), 2)
 	if w.a.must(err); n != 2 {
 		w.t.Errorf("Refresh() = %d, want 2, the limit", n)
@@ -237,6 +257,7 @@ func testRefresh(w *fixture) {
 	if w.a.must(err); n != 0 {
 		w.t.Errorf("Refresh() = %d, want 0: all are young", n)
 	}
+
 	for _, j := range mine {
 		if got := w.a.row(j.ID).Job; got.GCAfter.Before(w.now) {
 			w.t.Errorf("job %+v was not refreshed", got)
@@ -248,16 +269,19 @@ func testRefresh(w *fixture) {
 	if got := w.a.row(young.ID).Job; !got.Equal(young) {
 		w.t.Errorf("a young job is %+v, was %+v", got, young)
 	}
+
 	p, _, err := w.a.Promise(ctx, w.now)
 	if w.a.must(err); !p.Equal(theirs.CreatedAt) {
 		w.t.Errorf("Promise() = %v, want %v, of the one that is not ours", p, theirs.CreatedAt)
 	}
+
 	w.b.record(theirs.ID, cancel)
 	w.syncBoth()
 	p, _, err = w.a.Promise(ctx, w.now)
 	if w.a.must(err); !p.Equal(w.now) {
 		w.t.Errorf("Promise() = %v, want %v", p, w.now)
 	}
+
 	w.a.record(young.ID, cancel)
 	oldest := w.now.Add(time.Hour)
 	for _, r := range w.a.rows() {
@@ -265,10 +289,12 @@ func testRefresh(w *fixture) {
 			oldest = r.Job.Key()
 		}
 	}
+
 	p, _, err = w.a.Promise(ctx, w.now.Add(time.Hour))
 	if w.a.must(err); !p.Equal(oldest) {
 		w.t.Errorf("Promise() = %v, want %v, of the first that was refreshed", p, oldest)
 	}
+
 	w.syncBoth()
 	w.checkEqual()
 }
@@ -279,6 +305,7 @@ func testExpiredNumbersNotReused(w *fixture) {
 	w.a.record(open.ID, checkpoint(3))
 	last := w.a.enqueueCompleted(1)[0]
 	w.syncBoth()
+
 	head, rhead := w.a.Head(), w.a.ResultsHead()
 	w.now = w.now.Add(time.Hour)
 	w.a.must(w.a.Raise(context.Background(), w.now))
@@ -286,6 +313,7 @@ func testExpiredNumbersNotReused(w *fixture) {
 		w.t.Errorf("%d dropped, want 5, and not the open one", n)
 	}
 	w.a.checkCounts()
+
 	w.a.restart()
 	if w.a.Head() < head || w.a.ResultsHead() != rhead {
 		w.t.Errorf("heads %d and %d after what had them was dropped, were %d and %d", w.a.Head(), w.a.ResultsHead(), head, rhead)
@@ -293,6 +321,7 @@ func testExpiredNumbersNotReused(w *fixture) {
 	if c, _ := w.b.pull(w.a, 10); c.Reset {
 		w.t.Errorf("retention led to a reset: %+v", c)
 	}
+
 	w.b.expire()
 	w.a.enqueueCompleted(1)
 	if w.a.ResultsHead() != rhead+1 {
@@ -300,6 +329,7 @@ func testExpiredNumbersNotReused(w *fixture) {
 	}
 	w.syncBoth()
 	w.checkEqual()
+
 	// Repeat with retention dropping every row.
 	w.a.record(open.ID, cancel)
 	w.syncBoth()
@@ -310,6 +340,7 @@ func testExpiredNumbersNotReused(w *fixture) {
 	if got := len(w.a.rows()); got != 0 || w.a.Head() != head {
 		w.t.Errorf("%d rows are left, head %d, was %d", got, w.a.Head(), head)
 	}
+
 	w.a.restart()
 	if w.a.Head() != head {
 		w.t.Errorf("head %d of an empty store after a restart, was %d", w.a.Head(), head)
@@ -317,6 +348,7 @@ func testExpiredNumbersNotReused(w *fixture) {
 	if c, _ := w.b.pull(w.a, 10); c.Reset {
 		w.t.Errorf("retention of all led to a reset: %+v", c)
 	}
+
 	w.b.expire()
 	w.syncBoth()
 	w.checkEqual()
@@ -327,16 +359,19 @@ func testGossipCopiesBelowFloor(w *fixture) {
 	created := w.a.enqueueOpen(3)
 	rows := []jobs.Row{w.a.row(created[0].ID), w.a.row(created[1].ID)}
 	rows[1].Job, _ = rows[1].Job.Cancel(w.now)
+
 	w.b.setPeer(w.a)
 	c := w.b.readChunk(w.a, 10)
 	c.Rows = nil
 	w.b.applyChunk(c) // b has a cursor in a's feed, but none of the rows
+
 	_, _, err := w.b.Promise(ctx, w.now.Add(time.Minute))
 	w.b.must(err)
 	changed, ignored, err := w.b.ReceiveCopies(ctx, w.a.Boot(), rows)
 	if w.b.must(err); len(changed) != 0 || ignored != 2 || len(w.b.rows()) != 0 {
 		w.t.Errorf("copies below the promise: %v, %d ignored, want all", changed, ignored)
 	}
+
 	w.b.must(w.b.Raise(ctx, w.now.Add(time.Hour)))
 	changed, ignored, err = w.b.ReceiveCopies(ctx, w.a.Boot(), rows)
 	if w.b.must(err); len(changed) != 0 || ignored != 2 || len(w.b.rows()) != 0 {

@@ -82,12 +82,14 @@ func formatRow(r jobs.Row) string {
 		}
 		return t.Format("15:04:05.000000")
 	}
+
 	v := func(v jobs.Value) string {
 		if v == zero {
 			return "-"
 		}
 		return fmt.Sprintf("%x..%x", v[:2], v[61:])
 	}
+
 	return fmt.Sprintf("{%d: %x %v v1 %s x %d p%d origin %s home %s/%d created %s gc %s done %s result %s err %q verified %v pulled %v purged %v ck %d %s attempts %d lost %d restarts %d retries %d owner %q ext %x}",
 		r.LSeq, j.ID[:3], j.Rank, v(j.V1), j.Iterations, j.Priority, j.Origin, j.Home, j.OwnEpoch, at(j.CreatedAt), at(j.GCAfter), at(j.DoneAt),
 		v(j.Result), j.Err, j.Verified, j.Pulled, j.Purged, j.Checkpoint.Done, v(j.Checkpoint.Value), j.Attempts, j.Lost, j.Restarts, j.Retries, j.Owner, r.Ext)
@@ -112,6 +114,7 @@ func (n *node) open() {
 				n.errorf("OnCommit tells %d rows, OnStamp told %d", len(c), len(n.stamped))
 				return
 			}
+
 			for i := range c {
 				if c[i].LSeq <= n.lastLSeq || c[i].LSeq != n.stamped[i].LSeq || !c[i].Job.Equal(n.stamped[i].Job) || c[i].Via != n.stamped[i].Via || c[i].Copy != n.stamped[i].Copy {
 					n.errorf("OnCommit tells %s after lseq %d, OnStamp told %s", formatRow(c[i].Row), n.lastLSeq, formatRow(n.stamped[i].Row))
@@ -194,10 +197,12 @@ func (n *node) readChunk(peer *node, limit int) jobs.Chunk {
 	q := jobs.FeedQuery{Cursor: n.Reading().Cursor, Me: n.Boot(), Rows: limit, Bytes: 1 << 20}
 	c, err := peer.Feed(context.Background(), q)
 	n.must(err)
+
 	fail := func(what string) {
 		n.w.t.Helper()
 		n.errorf("Feed(%+v) of %s, head %d: %s: %+v", q, peer.name, peer.Head(), what, c)
 	}
+
 	next := c.Next
 	start := q.Cursor
 	if c.Reset {
@@ -219,6 +224,7 @@ func (n *node) readChunk(peer *node, limit int) jobs.Chunk {
 	case c.More != (next.At < next.SeenHead || next.Refilling()):
 		fail("More is wrong")
 	}
+
 	live := true // false from the first backfill row on; those follow the new rows
 	for i, r := range c.Rows {
 		if live && i > 0 && r.LSeq < c.Rows[i-1].LSeq || r.LSeq <= start.At {
@@ -229,6 +235,7 @@ func (n *node) readChunk(peer *node, limit int) jobs.Chunk {
 			fail(fmt.Sprintf("row %d at lseq %d is out of place", i, r.LSeq))
 		}
 	}
+
 	return c
 }
 
@@ -283,6 +290,7 @@ func (n *node) rows() map[jobs.ID]jobs.Row {
 	all := map[jobs.ID]jobs.Row{}
 	var q jobs.FeedQuery
 	q.Rows, q.Bytes = 1<<20, 1<<30
+
 	for {
 		c, err := n.Feed(context.Background(), q)
 		n.must(err)
@@ -330,12 +338,14 @@ func (w *fixture) checkEqual() {
 		}
 		sum[0] += r.Job.Hash()
 	}
+
 	for id, r := range b {
 		if _, ok := a[id]; !ok {
 			w.t.Errorf("job %v is only at b: %s", id, formatRow(r))
 		}
 		sum[1] += r.Job.Hash()
 	}
+
 	if sum[0] != sum[1] {
 		w.t.Errorf("digests %x and %x of equal rows", sum[0], sum[1])
 	}

@@ -51,12 +51,14 @@ func Random(t *testing.T, newDisk func(t testing.TB) Disk, seed uint64, steps in
 	for _, pinned := range []*node{w.a, w.b, nil, nil} {
 		d.clients = append(d.clients, &client{pinned: pinned, seen: map[jobs.ID]int{}})
 	}
+
 	for i := range steps {
 		d.step(damage)
 		if t.Failed() {
 			t.Fatalf("seed %d, step %d", seed, i)
 		}
 	}
+
 	w.syncBoth()
 	for range 2 { // drop the rows that ended below the most recently learned floor
 		w.a.expire()
@@ -64,6 +66,7 @@ func Random(t *testing.T, newDisk func(t testing.TB) Disk, seed uint64, steps in
 		w.syncBoth()
 	}
 	w.checkEqual()
+
 	for i, c := range d.clients {
 		at := c.pinned
 		if at == nil {
@@ -76,6 +79,7 @@ func Random(t *testing.T, newDisk func(t testing.TB) Disk, seed uint64, steps in
 			}
 		}
 	}
+
 	if t.Failed() {
 		t.Errorf("seed %d", seed)
 	}
@@ -202,9 +206,11 @@ func (d *driver) enqueue(n *node) {
 			}
 		}
 	}
+
 	for i := range batch { // derive the owner from the ID, so that a resubmitted ID has the same owner
 		batch[i].Owner = []string{"", "x", "y"}[batch[i].ID[15]%3]
 	}
+
 	_, err := n.Enqueue(context.Background(), batch)
 	n.must(err)
 	d.submitted = append(d.submitted, batch...)
@@ -271,6 +277,7 @@ func (d *driver) recordRandomChanges(n *node) {
 			f.Apply = markPulled
 		}
 	}
+
 	_, err := n.Record(context.Background(), facts)
 	n.must(err)
 }
@@ -283,6 +290,7 @@ func (d *driver) raiseFloor() {
 		r := n.Reading()
 		return !r.Amnesia && !r.Cursor.Refilling() && r.Cursor.Boot == peer.Boot() && r.Cursor.At >= head
 	}
+
 	if d.rng.IntN(2) == 0 {
 		b.pullAll(a, 10)
 	}
@@ -291,17 +299,20 @@ func (d *driver) raiseFloor() {
 	if floor, _ := a.Floor(); !t.After(floor) || !hasReadAll(b, a, head) {
 		return
 	}
+
 	t, head, err = b.Promise(ctx, t)
 	b.must(err)
 	if floor, _ := b.Floor(); !t.After(floor) {
 		return
 	}
+
 	if d.rng.IntN(2) == 0 {
 		a.pullAll(b, 10)
 	}
 	if !hasReadAll(a, b, head) {
 		return
 	}
+
 	a.must(a.Raise(ctx, t))
 	if d.rng.IntN(2) == 0 {
 		a.expire()
@@ -318,11 +329,13 @@ func (d *driver) readPages(c *client, n *node, pages int) {
 				n.errorf("a cursor of this node could not be placed")
 			}
 		}
+
 		for _, r := range page.Results {
 			if c.seen[r.ID]++; c.seen[r.ID] > 1 && c.pinned != nil && !d.damaged && !d.ambiguous[r.ID] {
 				n.errorf("result %v was given out %d times to one who asked no other node", r.ID, c.seen[r.ID])
 			}
 		}
+
 		c.cursor = page.Cursor
 		if !page.More {
 			return

@@ -45,12 +45,14 @@ func (t *Table) Apply(now time.Time, worker string, r *jobs.Report, interval tim
 	if held != nil && held.holder != worker && r.Kind != jobs.ReportValue {
 		return Applied{Lost: true} // a fence is easy to guess, so it does not prove who holds the lease
 	}
+
 	if e != nil {
 		a = Applied{
 			Done: t.Done(r.ID), Keep: e.keep, known: true, attempts: e.attempts, restarts: e.restarts, retries: e.retries,
 			keptFrom: e.keptFrom, kept: e.kept,
 		}
 	}
+
 	switch r.Kind {
 	case jobs.ReportValue:
 		t.applyValue(now, worker, r, &a)
@@ -64,6 +66,7 @@ func (t *Table) Apply(now time.Time, worker string, r *jobs.Report, interval tim
 		if held == nil {
 			return Applied{Lost: true}
 		}
+
 		a.From, _ = t.Reached(r.LeaseRef)
 		t.Renew(now, r.LeaseRef, r.Progress, r.Rate)
 		t.Keep(r.LeaseRef, r.RungsFrom, r.Rungs)
@@ -71,6 +74,7 @@ func (t *Table) Apply(now time.Time, worker string, r *jobs.Report, interval tim
 		if a.Gained == 0 {
 			a.From = jobs.Progress{}
 		}
+
 		// A remote worker sends each rung once while it runs, and may outlive this table.
 		hasRemoteRungs := len(r.Rungs) > 0 && held.ttl > 0
 		if r.Kind == jobs.ReportHandBack || hasRemoteRungs {
@@ -80,6 +84,7 @@ func (t *Table) Apply(now time.Time, worker string, r *jobs.Report, interval tim
 			a.Waits = t.HandBack(r.LeaseRef)
 		}
 	}
+
 	return a
 }
 
@@ -110,6 +115,7 @@ func (a *Applied) Fact(r *jobs.Report, j jobs.Job, now func() time.Time) (jobs.J
 	case r.Kind != jobs.ReportFailure && (!r.Of(j) || a.known && j.Restarts > a.restarts): // a rollback invalidates earlier leases
 		return j, false
 	}
+
 	j.Attempts = max(j.Attempts, a.attempts)
 	changed := false
 	switch r.Kind {
@@ -120,9 +126,11 @@ func (a *Applied) Fact(r *jobs.Report, j jobs.Job, now func() time.Time) (jobs.J
 	default:
 		j, changed = j.Advance(a.checkpoint)
 	}
+
 	if changed && len(a.kept)+len(r.Rungs) > 0 {
 		j, _ = j.AddRungs(a.keptFrom, a.kept)
 		j, _ = j.AddRungs(r.RungsFrom, r.Rungs.First(jobs.RungsBy(j.Iterations, int(j.Keep), r.Progress.Done)-r.RungsFrom))
 	}
+
 	return j, changed
 }

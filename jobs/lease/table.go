@@ -108,6 +108,7 @@ func (t *Table) Add(j jobs.Job) bool {
 		e.detached = false
 		return false
 	}
+
 	e := &entry{id: j.ID, v1: j.V1, iterations: j.Iterations, start: j.Start(), savedDone: j.Start().Done,
 		priority: j.Priority, keep: j.Keep, createdAt: j.CreatedAt.UnixMicro(), attempts: j.Attempts, restarts: j.Restarts, retries: j.Retries}
 	if j.Restarts > 0 { // a worker may still be computing from before the rollback
@@ -116,6 +117,7 @@ func (t *Table) Add(j jobs.Job) bool {
 	if j.Checkpoint.Done > 0 {
 		e.ensureHistory().originUnknown = true
 	}
+
 	t.entries[j.ID] = e
 	t.waiting.push(e)
 	return true
@@ -166,6 +168,7 @@ func (t *Table) Grant(now time.Time, worker string, c jobs.Capacity, ttl time.Du
 		t.saveSearch(worker, nil)
 		return nil
 	}
+
 	leases := make([]jobs.Lease, 0, min(c.Jobs, t.waiting.n))
 	var sum uint64
 	var avoided []*entry // jobs skipped because they recently failed or stalled at this worker
@@ -190,10 +193,12 @@ func (t *Table) Grant(now time.Time, worker string, c jobs.Capacity, ttl time.Du
 				break
 			}
 		}
+
 		need := e.remaining()
 		if len(leases) > 0 && sum+need > c.Iterations {
 			break
 		}
+
 		sum += need
 		t.waiting.grant(e)
 		t.fence++
@@ -203,9 +208,11 @@ func (t *Table) Grant(now time.Time, worker string, c jobs.Capacity, ttl time.Du
 			V1:       e.v1, Iterations: e.iterations, Start: e.start, Keep: e.keep, TTL: ttl,
 		})
 	}
+
 	for _, e := range avoided {
 		t.waiting.push(e)
 	}
+
 	if len(leases) > 0 {
 		search = nil
 	}
@@ -246,6 +253,7 @@ func (t *Table) ApplyCheckpoint(j jobs.Job) bool {
 	if e == nil || j.Ended() || j.V1 != e.v1 || j.Checkpoint.Done >= e.iterations || j.Restarts < e.restarts {
 		return false // in particular, a row from before a rollback must not undo the rollback
 	}
+
 	e.retries = max(e.retries, j.Retries)
 	if j.Restarts > e.restarts {
 		e.restarts = j.Restarts
@@ -253,9 +261,11 @@ func (t *Table) ApplyCheckpoint(j jobs.Job) bool {
 		e.leaseHistory.originUnknown = j.Checkpoint.Done > 0
 		return true
 	}
+
 	if !e.hasSeen(j.Checkpoint) {
 		e.ensureHistory().originUnknown = true
 	}
+
 	if e.holder == "" && j.Checkpoint.Done > e.start.Done {
 		t.waiting.remove(e)
 		e.start, e.savedDone = j.Checkpoint, j.Checkpoint.Done
@@ -263,6 +273,7 @@ func (t *Table) ApplyCheckpoint(j jobs.Job) bool {
 	} else if e.holder != "" && j.Checkpoint.Done > max(e.progress.Done, e.peerDone()) {
 		e.ensureHistory().peerCheckpoint, e.savedDone = j.Checkpoint, j.Checkpoint.Done
 	}
+
 	return false
 }
 
@@ -441,6 +452,7 @@ func (t *Table) Expire(now time.Time) []jobs.ID {
 			t.recordCrash(now, worker, n)
 		}
 	}
+
 	for _, id := range lost {
 		t.releaseAndRequeue(t.entries[id])
 	}
@@ -507,10 +519,12 @@ func (t *Table) View(j jobs.Job) jobs.View {
 	if j.Rank == jobs.Completed {
 		v.Done = j.Iterations
 	}
+
 	e := t.entries[j.ID]
 	if e == nil || j.Ended() {
 		return v
 	}
+
 	v.Done, v.Attempts = max(v.Done, t.Done(j.ID)), max(v.Attempts, e.attempts)
 	if e.isRolledBack() {
 		v.Done = t.Done(j.ID)
@@ -518,6 +532,7 @@ func (t *Table) View(j jobs.Job) jobs.View {
 	if e.holder != "" {
 		v.Leased, v.Worker, v.Rate = true, e.holder, e.rate
 	}
+
 	return v
 }
 

@@ -122,6 +122,7 @@ func (r Receipt) check() error {
 	if err := checkName("worker", r.Worker); err != nil {
 		return err
 	}
+
 	switch {
 	case r.Node == "":
 		return errors.New("node: is missing")
@@ -130,11 +131,13 @@ func (r Receipt) check() error {
 	case r.Checkpoints < 0 || r.Checkpoints > jobs.MaxKeep:
 		return fmt.Errorf("checkpoints: %d is not from 0 to %d", r.Checkpoints, jobs.MaxKeep)
 	}
+
 	for name, at := range map[string]time.Time{"created_at": r.CreatedAt, "finished_at": r.FinishedAt} {
 		if y := at.UTC().Year(); y < 1 || y > 9999 {
 			return fmt.Errorf("%s: is not in the years 1 to 9999", name)
 		}
 	}
+
 	return nil
 }
 
@@ -208,6 +211,7 @@ func (s *Signed) UnmarshalJSON(text []byte) error {
 	if len(text) > MaxBytes {
 		return fmt.Errorf("receipt: has %d bytes, at most %d", len(text), MaxBytes)
 	}
+
 	var w wire
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
@@ -217,6 +221,7 @@ func (s *Signed) UnmarshalJSON(text []byte) error {
 	if _, err := d.Token(); err != io.EOF {
 		return errors.New("receipt: unexpected trailing data")
 	}
+
 	r, err := w.receipt()
 	if err == nil {
 		err = r.check()
@@ -224,6 +229,7 @@ func (s *Signed) UnmarshalJSON(text []byte) error {
 	if err != nil {
 		return fmt.Errorf("receipt: %w", err)
 	}
+
 	*s = r
 	return nil
 }
@@ -235,6 +241,7 @@ func (w *wire) receipt() (s Signed, err error) {
 	if s.Job, err = jobs.ParseID(w.Job); err != nil || s.Job.String() != w.Job {
 		return s, fmt.Errorf("job: %q is not a job ID", w.Job)
 	}
+
 	for _, f := range []struct {
 		name, text string
 		to         []byte
@@ -248,6 +255,7 @@ func (w *wire) receipt() (s Signed, err error) {
 		}
 		copy(f.to, b)
 	}
+
 	for _, f := range []struct {
 		name, text string
 		to         *time.Time
@@ -258,6 +266,7 @@ func (w *wire) receipt() (s Signed, err error) {
 		}
 		*f.to = at
 	}
+
 	s.Iterations, s.Checkpoints, s.Node, s.Worker = w.Iterations, w.Checkpoints, w.Node, w.Worker
 	return s, nil
 }

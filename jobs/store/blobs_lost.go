@@ -22,10 +22,12 @@ func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 	for sum := range s.files.All() {
 		onDisk[sum] = true
 	}
+
 	sums, err := sqlrows.Collect(ctx, s.w.db.conn.QueryContext, fileSumsSQL, sqlrows.Column[[]byte], content.SmallBytes)
 	if err != nil {
 		return fmt.Errorf("list referenced blobs: %w", err)
 	}
+
 	for _, sum := range sums {
 		if onDisk[jobs.Value(sum)] {
 			continue
@@ -34,6 +36,7 @@ func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -59,6 +62,7 @@ func (s *Blobs) parkOrFailJobs(ctx context.Context, sum []byte, inRow int64, isD
 		if err := w.refs.dropDamagedKeptInput(inRow); err != nil {
 			return err
 		}
+
 		rows, err := w.refs.rowsWithLostBlob(jobs.Value(sum), inRow)
 		if err != nil {
 			return err
@@ -66,6 +70,7 @@ func (s *Blobs) parkOrFailJobs(ctx context.Context, sum []byte, inRow int64, isD
 		if len(rows) > 0 {
 			s.damage.recordLoss(jobs.Value(sum), isDamaged)
 		}
+
 		for _, rowN := range rows {
 			n++
 			if w.peer.hasPeer() {
@@ -80,8 +85,10 @@ func (s *Blobs) parkOrFailJobs(ctx context.Context, sum []byte, inRow int64, isD
 				return err
 			}
 		}
+
 		return nil
 	})
+
 	return n, err
 }
 
@@ -127,6 +134,7 @@ func (w *jobWriter) recordBlobLoss(n int64, sum []byte) error {
 	if err != nil || !found {
 		return err
 	}
+
 	what := "an attached file "
 	if bytes.Equal(t.output, sum) {
 		what = "its output "
@@ -134,11 +142,13 @@ func (w *jobWriter) recordBlobLoss(n int64, sum []byte) error {
 		what = "its input "
 	}
 	reason := what + w.blobs.describeDamage(jobs.Content{Sum: jobs.Value(sum)})
+
 	// Without a peer the loss is final. With a peer, the jobs that need the blob were parked, and only a job that has
 	// already failed gets here. Its input is not lost yet, since CacheInputs may still fetch it from the peer.
 	if !w.peer.hasPeer() {
 		w.blobs.recordLostJob(r.job.ID, reason)
 	}
+
 	if !r.job.Ended() {
 		if _, _, _, err := w.change(r.job.ID, func(j jobs.Job) (jobs.Job, bool) {
 			return j.Fail(reason+": submit it again", w.rows.stamp())
@@ -149,6 +159,7 @@ func (w *jobWriter) recordBlobLoss(n int64, sum []byte) error {
 			return err
 		}
 	}
+
 	if bytes.Equal(t.output, sum) {
 		t.OutputLoss = reason
 		if err := w.tasks.save(&t); err != nil {
@@ -157,6 +168,7 @@ func (w *jobWriter) recordBlobLoss(n int64, sum []byte) error {
 		_, _, _, err := w.change(r.job.ID, jobs.Job.Expire)
 		return err
 	}
+
 	t.Due = time.Time{} // no blobs are left to expire
 	w.refs.scheduleInputFetch(&r.job)
 	if err := w.refs.dropAll(&t); err != nil {

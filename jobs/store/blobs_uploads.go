@@ -63,6 +63,7 @@ type uploadRefChange struct {
 func (u *uploads) keep(owner string, held *content.Held, referenced bool, until time.Time) (toRelease *content.Held) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	c := u.of[owner]
 	if c == nil {
 		c = &clientUploads{by: map[jobs.Value]*pendingUpload{}}
@@ -71,11 +72,13 @@ func (u *uploads) keep(owner string, held *content.Held, referenced bool, until 
 		}
 		u.of[owner] = c
 	}
+
 	if k := c.by[held.Sum]; k != nil {
 		k.until = until
 		c.setReferenced(k, referenced)
 		return held
 	}
+
 	if len(c.by) >= maxUploads {
 		var oldest *pendingUpload
 		for _, k := range c.by {
@@ -86,6 +89,7 @@ func (u *uploads) keep(owner string, held *content.Held, referenced bool, until 
 		c.remove(oldest)
 		toRelease = oldest.held
 	}
+
 	k := &pendingUpload{held: held, until: until}
 	c.by[held.Sum] = k
 	c.bytes += held.Size
@@ -180,6 +184,7 @@ func (u *uploads) forget(owner string, held *content.Held) {
 func (s *Blobs) ExpireUploads() {
 	now := s.opt.Now()
 	var toRelease []*content.Held
+
 	s.uploads.mu.Lock()
 	for owner, c := range s.uploads.of {
 		for _, k := range c.by {
@@ -193,6 +198,7 @@ func (s *Blobs) ExpireUploads() {
 		}
 	}
 	s.uploads.mu.Unlock()
+
 	for _, h := range toRelease {
 		h.Release()
 	}
@@ -257,11 +263,13 @@ func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 	if sum == jobs.EmptyContent.Sum {
 		return &Upload{&content.Held{Sum: sum, Small: []byte{}}}, nil
 	}
+
 	if held, ok := s.uploads.get(owner, sum); ok {
 		if own, err := s.duplicateHold(held); err == nil {
 			return &Upload{own}, nil
 		}
 	}
+
 	var size int64
 	var b []byte
 	err := s.lookup(ctx, ownerRefSQL, sum[:], owner).Scan(&size)
@@ -278,6 +286,7 @@ func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		}
 		return nil, errNotUploaded(sum)
 	}
+
 	if err == sql.ErrNoRows || err == nil && sha512.Sum512(b) != sum { // if the bytes are damaged, a new upload will replace them
 		return nil, errNotUploaded(sum)
 	}

@@ -44,6 +44,7 @@ func (s *Browser) Errors(ctx context.Context, f jobs.Filter, limit int) (out []K
 	if f.Waiting != "" {
 		sel.state = jobs.StateQueued
 	}
+
 	query := fmt.Sprintf(kindErrorsSQL, s.errorRows(sel), limit)
 	var examined int64
 	err = s.eachRow(ctx, query, func(r scanner) error {
@@ -54,11 +55,13 @@ func (s *Browser) Errors(ctx context.Context, f jobs.Filter, limit int) (out []K
 		if err != nil || e.ErrorKey == "" {
 			return err
 		}
+
 		e.FirstAt, e.LastAt = fromMicros(first), fromMicros(last)
 		err = json.Unmarshal(refs, &e.refs)
 		out = append(out, e)
 		return err
 	}, sel.args...)
+
 	atLeast = !isTallied(f) && examined >= maxMatches
 	return out, atLeast, s.readError("group jobs by error", err)
 }
@@ -116,6 +119,7 @@ func (s *Browser) SampleErrors(ctx context.Context, f jobs.Filter, counts []*Kin
 		refs[i] = c.refs[:min(len(c.refs), size)]
 	}
 	list, _ := json.Marshal(refs) // numbers never fail
+
 	sel := &selection{Filter: f, state: jobs.StateFailed}
 	const eachRef = "SELECT value FROM json_each(element.value)"
 	rowNumbers := eachRef
@@ -123,6 +127,7 @@ func (s *Browser) SampleErrors(ctx context.Context, f jobs.Filter, counts []*Kin
 		inTallies := "t.tally IN (" + eachRef + ")" + sel.ofTask()
 		rowNumbers = fmt.Sprint("SELECT t.n FROM tasks AS t INDEXED BY tasks_listed WHERE ", inTallies, " ORDER BY t.created_at DESC LIMIT ", size)
 	}
+
 	query := fmt.Sprintf(errorSamplesSQL, sel.arg(string(list)), rowNumbers)
 	err := s.eachRow(ctx, query, func(r scanner) error {
 		var i int
@@ -131,6 +136,7 @@ func (s *Browser) SampleErrors(ctx context.Context, f jobs.Filter, counts []*Kin
 		if err != nil {
 			return err
 		}
+
 		if f.Waiting != "" && len(t.Tries) > 0 {
 			failure = t.Tries[len(t.Tries)-1].Error
 		}
@@ -139,5 +145,6 @@ func (s *Browser) SampleErrors(ctx context.Context, f jobs.Filter, counts []*Kin
 		c.Latest = append(c.Latest, t.Task)
 		return nil
 	}, sel.args...)
+
 	return s.readError("sample jobs by error", err)
 }

@@ -31,6 +31,7 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 		at, n int64
 		keep  bool
 	}
+
 	kind, last, sign, compare, order := byte(cursorOldest), match{}, 1, ">", "at, n"
 	if q.Filter.Newest {
 		kind, last.at, sign, compare, order = cursorNewest, math.MaxInt64, -1, "<", "at DESC, n DESC"
@@ -38,6 +39,7 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 	if q.Filter.Sort == "" && q.After == "" && s.matchesNothing(ctx, q.Filter) {
 		return nil, cursor(kind, last.at, last.n), false, nil
 	}
+
 	sel := s.newSelection(ctx, *q.Filter, q.State)
 	if q.State == jobs.StateLeased {
 		if sel.started, err = s.started(ctx); err != nil {
@@ -47,17 +49,20 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 	if sel.Sort != "" {
 		return s.findSorted(ctx, sel, q)
 	}
+
 	if q.After != "" {
 		if err := parseCursor(q.After, kind, &last.at, &last.n); err != nil {
 			return nil, "", false, err
 		}
 	}
+
 	var found []match
 	for _, from := range s.sources(sel) {
 		budget, kept := q.Limit+1, 0
 		if from.isFiltered {
 			budget += maxMatches
 		}
+
 		query := fmt.Sprintf("SELECT at, n, keep FROM (%s) WHERE at %[2]s= %[3]s AND (at %[2]s %[3]s OR n %[2]s %[4]s) ORDER BY %[5]s LIMIT %[6]d", from.sql, compare, sel.arg(last.at), sel.arg(last.n), order, budget)
 		err := s.eachRow(ctx, query, func(r scanner) error {
 			var m match
@@ -74,6 +79,7 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 			return nil, "", false, s.readError("list jobs", err)
 		}
 	}
+
 	slices.SortFunc(found, func(a, b match) int { return sign * cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.n, b.n)) })
 	ns := []int64{}
 	for _, m := range found {
@@ -85,6 +91,7 @@ func (s *Browser) Find(ctx context.Context, q jobs.ListQuery) (page []jobs.Row, 
 			ns = append(ns, m.n)
 		}
 	}
+
 	page, err = s.rowsByNumber(ctx, ns)
 	return page, cursor(kind, last.at, last.n), more, s.readError("list jobs", err)
 }
@@ -147,14 +154,17 @@ func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err
 	if s.matchesNothing(ctx, &f) {
 		return t, nil
 	}
+
 	sel := s.newSelection(ctx, f, "")
 	if sel.started, err = s.started(ctx); err != nil {
 		return t, err
 	}
+
 	hashJobs := s.Counts()
 	if !sel.Chains() || sel.ByError() && hashJobs.Failed == 0 {
 		hashJobs = jobs.Counts{}
 	}
+
 	isByTime := !f.Since.IsZero() || !f.Until.IsZero()
 	needsRows := f.Name != "" || f.Search != "" || isByTime || f.ByGroupOrWaiting()
 	matchesAllHashJobs := f.Owner == "" && !sel.ByError()
@@ -180,12 +190,14 @@ func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err
 			t.Add(rank, n)
 		}
 	}
+
 	if failed := hashJobs.Failed; sel.ByError() && failed > 0 && !f.Exhaustive {
 		for _, k := range s.Kinds() {
 			failed += k.Failed
 		}
 		t.AtLeast = t.AtLeast || failed > maxFailed
 	}
+
 	if err == nil && t.Queued > 0 && f.Waiting == "" {
 		var n int64
 		sel = sel.withState(jobs.StateLeased)
@@ -197,9 +209,11 @@ func (s *Browser) Totals(ctx context.Context, f jobs.Filter) (t jobs.Totals, err
 		}
 		t.Lease(n)
 	}
+
 	if err == nil && sel.rare {
 		err = s.countRare(ctx, sel.withState(""), &t)
 	}
+
 	return t, s.readError("count jobs", err)
 }
 
@@ -225,6 +239,7 @@ func (s *Browser) count(ctx context.Context, sel *selection, t *jobs.Totals) (su
 	if sel.rare { // countRare counts the matches by name
 		sources = sources[1:]
 	}
+
 	for _, from := range sources {
 		var seen, n int64
 		order := ""
@@ -236,12 +251,14 @@ func (s *Browser) count(ctx context.Context, sel *selection, t *jobs.Totals) (su
 		}
 		sum, t.AtLeast = sum+n, t.AtLeast || seen == sel.maxRows() && !sel.Exhaustive
 	}
+
 	if sel.Plain() && sel.Owner == "" && sel.Kind == "" { // subtract the registry rows (programs and pauses), which are not jobs
 		var n int64
 		query := "SELECT count(*) FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n WHERE t.tally = 0 AND j.rank" + sel.ranks() + sel.times("j.created_at")
 		err = s.read.QueryRowContext(ctx, query, sel.args...).Scan(&n)
 		sum = max(sum-n, 0)
 	}
+
 	return sum, err
 }
 
@@ -288,11 +305,13 @@ func (s *Browser) Groups(ctx context.Context, f jobs.Filter, g Grouping, limit i
 	if sel.started, err = s.started(ctx); err != nil {
 		return nil, err
 	}
+
 	from := "SELECT id, owner, run, kind, rank, error, jobs, bytes, began_at, first_at, last_at FROM " + sel.matchingTallies() + " WHERE " + g.key + " != ''"
 	query := `SELECT ` + g.key + `, max(owner), json_group_array(DISTINCT kind), sum(jobs * (rank = 0 /* open */)), sum(jobs * (rank = 1 /* failed */)), sum(jobs * (rank = 2 /* cancelled */)), sum(jobs * (rank = 3 /* completed */)),
   coalesce(sum(leased), 0), sum(bytes), min(began_at), min(first_at), max(last_at)
 FROM (` + from + `) LEFT JOIN (SELECT tally, count(*) AS leased FROM tasks AS t INDEXED BY tasks_due WHERE ` + sel.isRunning() + ` GROUP BY tally) ON tally = id
 GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(limit)
+
 	err = s.eachRow(ctx, query, func(r scanner) error {
 		var g Group
 		var kinds []byte
@@ -300,12 +319,14 @@ GROUP BY ` + g.by + ` ORDER BY ` + g.order + ` LIMIT ` + sel.arg(limit)
 		if err := r.Scan(&g.Key, &g.Owner, &kinds, &g.Queued, &g.Failed, &g.Cancelled, &g.Completed, &leased, &g.Bytes, &began, &first, &last); err != nil {
 			return err
 		}
+
 		g.Lease(leased)
 		g.BeganAt, g.FirstAt, g.LastAt = fromMicros(began), fromMicros(first), fromMicros(last)
 		err := json.Unmarshal(kinds, &g.Kinds)
 		out = append(out, g)
 		return err
 	}, sel.args...)
+
 	return out, s.readError("group jobs", err)
 }
 

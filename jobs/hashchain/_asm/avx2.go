@@ -36,20 +36,24 @@ func emitAVX2() {
 	for i, c := range padding {
 		x.fixed[8+i] = c
 	}
+
 	TEXT("stepsAVX2", 0, "func(st *[8][4]uint64, n uint64)")
 	Pragma("noescape")
 	Doc("stepsAVX2 takes 4 chains on by n > 0 steps; st holds word w of lane l at st[w][l].")
 	st, n := Load(Param("st"), reg.RDI), Load(Param("n"), reg.RCX)
+
 	x.begin()
 	for w := range 8 {
 		VMOVDQU(Mem{Base: st, Disp: w * rowBytes}, x.t[0])
 		VMOVDQU(x.t[0], x.word(w))
 	}
+
 	align(64)
 	Label("step")
 	x.step()
 	DECQ(n)
 	JNZ(LabelRef("step"))
+
 	for w := range 8 {
 		VMOVDQU(x.word(w), x.t[0])
 		VMOVDQU(x.t[0], Mem{Base: st, Disp: w * rowBytes})
@@ -95,11 +99,13 @@ var firstState = avx2State{s: [8]reg.VecPhysical{reg.Y0, reg.Y1, reg.Y2, reg.Y3,
 
 func (x *avx2) step() {
 	r := firstState
+
 	// The input state of round 0 is constant.
 	p := &program{}
 	first := p.sum(constant(k[0]), constant(iv[7]), p.ternary(tableCh, constant(iv[4]), constant(iv[5]), constant(iv[6])), p.bigSigma1(constant(iv[4])))
 	e := first.c + iv[3]
 	a := first.c + p.ternary(tableMaj, constant(iv[0]), constant(iv[1]), constant(iv[2])).c + p.bigSigma0(constant(iv[0])).c
+
 	VMOVDQU(x.word(0), x.t[0])
 	VPADDQ(x.konst(a), x.t[0], r.s[0])
 	VPADDQ(x.konst(e), x.t[0], r.s[4])
@@ -110,9 +116,11 @@ func (x *avx2) step() {
 		VMOVDQU(x.konst(l.c), r.s[l.at])
 	}
 	VMOVDQU(x.konst(iv[0]^iv[1]), r.bc)
+
 	for t := 1; t < 80; t++ {
 		x.round(t, &r)
 	}
+
 	for i, s := range r.s {
 		VPADDQ(x.konst(iv[i]), s, s)
 		VMOVDQU(s, x.word(i))
@@ -138,6 +146,7 @@ func (x *avx2) round(t int, r *avx2State) {
 		VPADDQ(x.konst(k[t]), w, w)
 		VPADDQ(w, h, h)
 	}
+
 	t0 := x.t[0]
 	VPXOR(f, g, t0)
 	VPAND(e, t0, t0)
@@ -145,11 +154,13 @@ func (x *avx2) round(t int, r *avx2State) {
 	VPADDQ(t0, h, h)
 	VPADDQ(x.sigma(e, 14, 18, 41), h, h)
 	VPADDQ(h, d, d)
+
 	VPXOR(a, b, t0)
 	VPAND(t0, r.bc, r.bc)
 	VPXOR(b, r.bc, r.bc)
 	VPADDQ(r.bc, h, h)
 	VPADDQ(x.sigma(a, 28, 34, 39), h, h)
+
 	r.bc, x.t[0] = t0, r.bc
 	r.s = [8]reg.VecPhysical{h, a, b, r.s[2], d, e, f, g}
 }
@@ -179,6 +190,7 @@ func (x *avx2) schedule(t int) reg.VecPhysical {
 	plus := func(v Op) {
 		VPADDQ(v, out, out)
 	}
+
 	p := &program{}
 	if fixed, is := x.fixed[t-15]; is {
 		c += p.smallSigma0(constant(fixed)).c
@@ -194,6 +206,7 @@ func (x *avx2) schedule(t int) reg.VecPhysical {
 		VPXOR(out, t3, out)
 		open = true
 	}
+
 	for _, back := range []int{16, 7} {
 		switch fixed, is := x.fixed[t-back]; {
 		case is:
@@ -205,6 +218,7 @@ func (x *avx2) schedule(t int) reg.VecPhysical {
 			open = true
 		}
 	}
+
 	if fixed, is := x.fixed[t-2]; is {
 		c += p.smallSigma1(constant(fixed)).c
 	} else {
@@ -226,6 +240,7 @@ func (x *avx2) schedule(t int) reg.VecPhysical {
 			out, open = t2, true
 		}
 	}
+
 	if c != 0 {
 		plus(x.konst(c))
 	}

@@ -65,6 +65,7 @@ func emitAVX512() error {
 	for i, k := range table.list {
 		DATA(8*i, U64(k))
 	}
+
 	for _, f := range []struct {
 		name          string
 		p             *program
@@ -85,15 +86,18 @@ func emitAVX512() error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
+
 		TEXT(f.name, NOSPLIT, fmt.Sprintf("func(st *[8][%d]uint64, n uint64)", f.lanes))
 		Pragma("noescape")
 		Doc(fmt.Sprintf("%s takes %d chains on by n > 0 steps; st holds word w of lane l at st[w][l].", f.name, f.lanes))
+
 		st, n, base := Load(Param("st"), reg.RDI), Load(Param("n"), reg.RCX), reg.RAX
 		LEAQ(sym, base)
 		row := func(w int) Mem { return Mem{Base: st, Disp: w * 8 * f.lanes} }
 		for w := range 8 {
 			VMOVDQU64(row(w), f.regs[w])
 		}
+
 		align(64)
 		Label("step")
 		for _, in := range list {
@@ -101,12 +105,14 @@ func emitAVX512() error {
 		}
 		DECQ(n)
 		JNZ(LabelRef("step"))
+
 		for w := range 8 {
 			VMOVDQU64(f.regs[w], row(w))
 		}
 		VZEROUPPER()
 		RET()
 	}
+
 	return nil
 }
 
@@ -114,6 +120,7 @@ func emit512(in inst, r []reg.VecPhysical, table Mem, c *constants) {
 	konst := func() Mem { return table.Offset(8 * c.index(in.op.konst)) }
 	src := func(i int) reg.VecPhysical { return r[in.op.src[i]] }
 	dst := r[in.dst]
+
 	switch {
 	case in.move:
 		VMOVDQA64(src(0), dst)

@@ -129,6 +129,7 @@ func (g *group) round(t int) {
 		g.round0()
 		return
 	}
+
 	a, b, c, d := g.state[0], g.state[1], g.state[2], g.state[3]
 	e, f, gg, h := g.state[4], g.state[5], g.state[6], g.state[7]
 	switch { // compute W[t] + K[t] + h in the register of h
@@ -146,6 +147,7 @@ func (g *group) round(t int) {
 		g.add(w, h)
 		g.release(w)
 	}
+
 	s1, ch := g.sigma(e, 14, 18, 41, false), g.take()
 	g.move(e, ch)
 	g.ternary(tableCh, ch, f, gg)
@@ -153,12 +155,14 @@ func (g *group) round(t int) {
 	g.add(s1, h)
 	g.release(ch, s1)
 	g.add(h, d)
+
 	s0, maj := g.sigma(a, 28, 34, 39, false), g.take()
 	g.move(a, maj)
 	g.ternary(tableMaj, maj, b, c)
 	g.add(maj, h)
 	g.add(s0, h)
 	g.release(maj, s0)
+
 	g.state = [8]int{h, a, b, c, d, e, f, gg}
 }
 
@@ -189,6 +193,7 @@ func (g *group) word(t int) int {
 		}
 		return 0, false
 	}
+
 	sum, c := -1, uint64(0)
 	plus := func(r int) { // r is a temporary register, which plus reuses or frees
 		if sum < 0 {
@@ -198,11 +203,13 @@ func (g *group) word(t int) int {
 		g.add(r, sum)
 		g.release(r)
 	}
+
 	if w, is := known(t - 15); is {
 		c += p.smallSigma0(constant(w)).c
 	} else {
 		plus(g.sigma(g.row(t-15), 1, 8, 7, true))
 	}
+
 	for _, back := range []int{16, 7} {
 		if w, is := known(t - back); is {
 			c += w
@@ -213,11 +220,13 @@ func (g *group) word(t int) int {
 			g.move(g.row(t-back), sum)
 		}
 	}
+
 	if w, is := known(t - 2); is {
 		c += p.smallSigma1(constant(w)).c
 	} else {
 		plus(g.sigma(g.row(t-2), 19, 61, 6, true))
 	}
+
 	if c != 0 {
 		g.addConstant(c, sum, sum)
 	}
@@ -239,8 +248,10 @@ func emitAVX512x2() error {
 	TEXT("stepsAVX512x2", 0, "func(st *[8][16]uint64, n uint64)")
 	Pragma("noescape")
 	Doc("stepsAVX512x2 takes 16 chains on by n > 0 steps; st holds word w of lane l at st[w][l].")
+
 	frame := AllocLocal(32*ringRow + ringRow) // two rings, and room to align them
 	st, left, first := Load(Param("st"), reg.RDI), Load(Param("n"), reg.RCX), reg.R8
+
 	table := &constants{at: map[uint64]int{}}
 	early := &group{table: table, base: reg.RAX, rows: reg.RDX, first: ring}     // in rounds 0 to 39
 	late := &group{table: table, base: reg.RAX, rows: reg.RBX, first: ring + 16} // in rounds 40 to 79
@@ -254,6 +265,7 @@ func emitAVX512x2() error {
 			g.free = append(g.free, 16+8*i+j)
 		}
 	}
+
 	copyLanes := func(half int, in bool) {
 		for w := range 8 {
 			column := Mem{Base: st, Disp: (2*w + half) * ringRow}
@@ -266,9 +278,11 @@ func emitAVX512x2() error {
 			}
 		}
 	}
+
 	copyLanes(0, true)
 	SHLQ(Imm(1), left) // 2n, the number of half steps that follow the first
 	MOVQ(left, first)
+
 	align(64)
 	Label("half")
 	var code []placed
@@ -282,6 +296,7 @@ func emitAVX512x2() error {
 	for _, i := range orderForPorts(code) {
 		code[i].emit()
 	}
+
 	for i := range 8 { // swap the early and late groups
 		VMOVDQA64(zmm[early.state[i]], zmm[late.state[i]])
 	}
@@ -291,20 +306,25 @@ func emitAVX512x2() error {
 	DECQ(left)
 	JEQ(LabelRef("last"))
 	JNS(LabelRef("half"))
+
 	copyLanes(1, false)
 	VZEROUPPER()
 	RET()
+
 	Label("second") // the other group begins
 	copyLanes(1, true)
 	DECQ(left)
 	JMP(LabelRef("half"))
+
 	Label("last") // the first group has ended
 	copyLanes(0, false)
 	JMP(LabelRef("half"))
+
 	GLOBL("stepConstants2", RODATA|NOPTR)
 	for i, c := range table.list {
 		DATA(8*i, U64(c))
 	}
+
 	return nil
 }
 
@@ -331,6 +351,7 @@ func orderForPorts(code []placed) []int {
 		latency = 8   // issue slots before a result can be read
 		patient = 8   // number of empty slots before a rotate may take a slot of the wrong parity
 	)
+
 	type dependency struct{ on, after int }
 	needs := make([][]dependency, len(code))
 	writer, readers := map[int]int{}, map[int][]int{}
@@ -345,6 +366,7 @@ func orderForPorts(code []placed) []int {
 			}
 			readers[r] = append(readers[r], i)
 		}
+
 		if w, ok := writer[in.writes]; ok {
 			needs[i] = append(needs[i], dependency{w, 0})
 		}
@@ -355,21 +377,25 @@ func orderForPorts(code []placed) []int {
 		}
 		writer[in.writes], readers[in.writes] = i, nil
 	}
+
 	height := make([]int, len(code)) // length of the longest dependent path, in slots
 	for i := len(code) - 1; i >= 0; i-- {
 		for _, n := range needs[i] {
 			height[n.on] = max(height[n.on], height[i]+n.after)
 		}
 	}
+
 	const waits = -1                             // marks an instruction that has no slot yet
 	at := slices.Repeat([]int{waits}, len(code)) // the slot of each instruction
 	order := make([]int, 0, len(code))
 	oldest := 0
 	place := 0 // the current issue slot
+
 	next := func(units ...unit) bool {
 		for oldest < len(code) && at[oldest] != waits {
 			oldest++
 		}
+
 		best := -1
 		for i := oldest; i < min(len(code), oldest+window); i++ {
 			if at[i] != waits || !slices.Contains(units, code[i].unit) || best >= 0 && height[i] <= height[best] {
@@ -379,6 +405,7 @@ func orderForPorts(code []placed) []int {
 				best = i
 			}
 		}
+
 		if best < 0 {
 			return false
 		}
@@ -386,6 +413,7 @@ func orderForPorts(code []placed) []int {
 		order = append(order, best)
 		return true
 	}
+
 	filled, empty := 0, 0
 	for ; len(order) < len(code); place++ {
 		for next(noPort) { // these need no slot
@@ -396,5 +424,6 @@ func orderForPorts(code []placed) []int {
 			empty++
 		}
 	}
+
 	return order
 }

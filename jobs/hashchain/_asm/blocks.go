@@ -51,6 +51,7 @@ func emitBlocksAVX2(swap Mem) {
 	x, lanes := newAVX2(), lanePointers[:4]
 	st, n := beginBlocks("blocksAVX2", lanes)
 	x.begin()
+
 	align(64)
 	Label("block")
 	for t := 0; t < 16; t += 2 { // two words of each lane become two rows
@@ -65,18 +66,22 @@ func emitBlocksAVX2(swap Mem) {
 			VMOVDQU(row, x.word(t+i))
 		}
 	}
+
 	r := firstState
 	for i, s := range r.s {
 		VMOVDQU(Mem{Base: st, Disp: i * stateRowBytes}, s)
 	}
 	VPXOR(r.s[1], r.s[2], r.bc)
+
 	for t := range 80 {
 		x.round(t, &r)
 	}
+
 	for i, s := range r.s {
 		VPADDQ(Mem{Base: st, Disp: i * stateRowBytes}, s, s)
 		VMOVDQU(s, Mem{Base: st, Disp: i * stateRowBytes})
 	}
+
 	nextBlock(lanes, n)
 	x.end()
 }
@@ -87,9 +92,11 @@ func emitBlocksAVX512(swap Mem) {
 	for t, c := range k {
 		DATA(8*t, U64(c))
 	}
+
 	lanes := lanePointers
 	st, n := beginBlocks("blocksAVX512", lanes)
 	tmp, s, w := zmm[:3], slices.Clone(zmm[8:16]), zmm[16:]
+
 	// addSigma adds the xor of three terms to sum: v rotated by n0, v rotated by n1, and v rotated or shifted by n2.
 	// The parameter "third" is the instruction for the last term.
 	addSigma := func(sum, v reg.VecPhysical, n0, n1, n2 uint8, third func(...Op)) {
@@ -104,10 +111,12 @@ func emitBlocksAVX512(swap Mem) {
 		VPTERNLOGQ(U8(table), z, y, tmp[0])
 		VPADDQ(tmp[0], sum, sum)
 	}
+
 	LEAQ(constants, reg.RAX)
 	for i, row := range s {
 		VMOVDQU64(Mem{Base: st, Disp: i * stateRowBytes}, row)
 	}
+
 	align(64)
 	Label("block")
 	for t := 0; t < 16; t += 2 { // two words of each lane become two rows
@@ -121,6 +130,7 @@ func emitBlocksAVX512(swap Mem) {
 		VPSHUFB(swap, w[t], w[t])
 		VPSHUFB(swap, w[t+1], w[t+1])
 	}
+
 	for t := range 80 {
 		word := w[t%16]
 		if t >= 16 {
@@ -128,6 +138,7 @@ func emitBlocksAVX512(swap Mem) {
 			VPADDQ(w[(t-7)%16], word, word)
 			addSigma(word, w[(t-2)%16], 19, 61, 6, VPSRLQ)
 		}
+
 		a, b, c, d, e, f, g, h := s[0], s[1], s[2], s[3], s[4], s[5], s[6], s[7]
 		VPADDQ_BCST(Mem{Base: reg.RAX, Disp: 8 * t}, h, h)
 		VPADDQ(word, h, h)
@@ -138,10 +149,12 @@ func emitBlocksAVX512(swap Mem) {
 		addSigma(h, a, 28, 34, 39, VPRORQ)
 		s = []reg.VecPhysical{h, a, b, c, d, e, f, g} // after 80 rounds each variable is back in its first register
 	}
+
 	for i, row := range s {
 		VPADDQ(Mem{Base: st, Disp: i * stateRowBytes}, row, row)
 		VMOVDQU64(row, Mem{Base: st, Disp: i * stateRowBytes})
 	}
+
 	nextBlock(lanes, n)
 	VZEROUPPER()
 	RET()

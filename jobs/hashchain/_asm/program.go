@@ -90,9 +90,11 @@ func (p *program) sum(terms ...val) val {
 			open = append(open, t.id)
 		}
 	}
+
 	if len(open) == 0 {
 		return out
 	}
+
 	out.id = open[0]
 	for _, id := range open[1:] {
 		out = p.op(op{kind: add, src: []int{p.whole(out).id, id}})
@@ -128,6 +130,7 @@ func truth(table uint8, x, y, z uint64) uint64 {
 		if table>>i&1 == 0 {
 			continue
 		}
+
 		m := ^uint64(0)
 		for _, in := range []struct {
 			v   uint64
@@ -139,8 +142,10 @@ func truth(table uint8, x, y, z uint64) uint64 {
 				m &^= in.v
 			}
 		}
+
 		out |= m
 	}
+
 	return out
 }
 
@@ -178,12 +183,14 @@ func stepProgram(short bool) *program {
 		p.inputs[i] = w[i].id
 		w[i+8] = constant(padding[i])
 	}
+
 	a, b, c, d := constant(iv[0]), constant(iv[1]), constant(iv[2]), constant(iv[3])
 	e, f, g, h := constant(iv[4]), constant(iv[5]), constant(iv[6]), constant(iv[7])
 	for t := range 80 {
 		if t >= 16 {
 			w[t] = p.whole(p.sum(w[t-16], p.smallSigma0(w[t-15]), w[t-7], p.smallSigma1(w[t-2])))
 		}
+
 		var na, ne val
 		if short {
 			// Terms that are known rounds earlier are added first, the rotates last.
@@ -195,12 +202,15 @@ func stepProgram(short bool) *program {
 			na = p.sum(t1, p.ternary(tableMaj, a, b, c), p.bigSigma0(a))
 			ne = p.sum(d, t1)
 		}
+
 		h, g, f, e = g, f, e, p.whole(ne)
 		d, c, b, a = c, b, a, p.whole(na)
 	}
+
 	for i, v := range []val{a, b, c, d, e, f, g, h} {
 		p.outputs[i] = p.whole(p.sum(v, constant(iv[i]))).id
 	}
+
 	return p
 }
 
@@ -210,6 +220,7 @@ func (p *program) run(in [8]uint64) (out [8]uint64) {
 	for i, id := range p.inputs {
 		v[id] = in[i]
 	}
+
 	for i, o := range p.ops {
 		switch o.kind {
 		case load:
@@ -226,6 +237,7 @@ func (p *program) run(in [8]uint64) (out [8]uint64) {
 			v[i] = truth(o.imm, v[o.src[0]], v[o.src[1]], v[o.src[2]])
 		}
 	}
+
 	for i, id := range p.outputs {
 		out[i] = v[id]
 	}

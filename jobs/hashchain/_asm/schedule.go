@@ -11,6 +11,7 @@ func (p *program) schedule(window, slack, regs int) ([]int, error) {
 		stuck = 64 // cycles without progress after which scheduling fails
 		near  = 3  // how many operations after the oldest may also use the reserved registers
 	)
+
 	uses := p.uses()
 	live := 0
 	cycleOf := make([]int, len(p.ops)) // the cycle of each operation, or 0 if it is not scheduled yet
@@ -20,6 +21,7 @@ func (p *program) schedule(window, slack, regs int) ([]int, error) {
 			live++
 		}
 	}
+
 	var order []int
 	place := func(i, cycle int) {
 		cycleOf[i] = cycle
@@ -29,6 +31,7 @@ func (p *program) schedule(window, slack, regs int) ([]int, error) {
 			uses[s]--
 		}
 	}
+
 	oldest, idle := 0, 0
 	for cycle := 2; ; cycle++ {
 		for oldest < len(p.ops) && cycleOf[oldest] > 0 {
@@ -37,6 +40,7 @@ func (p *program) schedule(window, slack, regs int) ([]int, error) {
 		if oldest == len(p.ops) {
 			return order, nil
 		}
+
 		placed := 0
 		take := func(want func(kind) bool) bool {
 			seen := 0
@@ -52,6 +56,7 @@ func (p *program) schedule(window, slack, regs int) ([]int, error) {
 				if !want(o.kind) {
 					continue
 				}
+
 				ready, loads := true, []int(nil)
 				for _, s := range o.src {
 					if cycleOf[s] == 0 && p.ops[s].kind == load {
@@ -63,12 +68,14 @@ func (p *program) schedule(window, slack, regs int) ([]int, error) {
 				if !ready {
 					continue
 				}
+
 				// A constant is loaded just before its use; loads need no vector port.
 				after := live + len(loads) + 1 - p.dying(i, uses)
 				most := max(live+len(loads), after)
 				if most > regs || after > regs-slack && after > live && i-oldest > near {
 					continue
 				}
+
 				for _, l := range loads {
 					place(l, cycle-1)
 				}
@@ -78,12 +85,14 @@ func (p *program) schedule(window, slack, regs int) ([]int, error) {
 			}
 			return false
 		}
+
 		other := func(k kind) bool { return !rotates(k) }
 		if take(rotates) {
 			take(other)
 		} else if take(other) {
 			take(other)
 		}
+
 		if placed > 0 {
 			idle = 0
 		} else if idle++; idle > stuck {
@@ -144,6 +153,7 @@ func (p *program) allocate(order []int, regs int) ([]inst, int, error) {
 	for i := range reg {
 		reg[i] = -1
 	}
+
 	var free []int // first in, first out
 	for r := 8; r < regs; r++ {
 		free = append(free, r)
@@ -151,10 +161,12 @@ func (p *program) allocate(order []int, regs int) ([]inst, int, error) {
 	for i, id := range p.inputs {
 		reg[id] = i
 	}
+
 	wanted := map[int]int{} // for each value that is an output, the register in which it must end up
 	for i, id := range p.outputs {
 		wanted[id] = i
 	}
+
 	most := 0
 	var out []inst
 	for _, i := range order {
@@ -164,6 +176,7 @@ func (p *program) allocate(order []int, regs int) ([]inst, int, error) {
 		for _, s := range o.src {
 			in.op.src = append(in.op.src, reg[s])
 		}
+
 		var died []int // distinct registers whose values are now dead
 		for _, s := range o.src {
 			uses[s]--
@@ -173,6 +186,7 @@ func (p *program) allocate(order []int, regs int) ([]inst, int, error) {
 				died = append(died, reg[s])
 			}
 		}
+
 		if o.kind == tern && len(died) > 0 {
 			// A ternary operation overwrites a source, so choose one that is dead afterwards.
 			in.dst = died[0]
@@ -182,6 +196,7 @@ func (p *program) allocate(order []int, regs int) ([]inst, int, error) {
 			if len(free) == 0 {
 				return nil, 0, fmt.Errorf("no register for operation %d", i)
 			}
+
 			at := 0
 			if w, ok := wanted[i]; ok {
 				for n, r := range free {
@@ -193,14 +208,17 @@ func (p *program) allocate(order []int, regs int) ([]inst, int, error) {
 			in.dst = free[at]
 			free = append(free[:at:at], free[at+1:]...)
 		}
+
 		if o.kind == tern && len(died) == 0 {
 			out = append(out, inst{op: op{src: []int{in.op.src[0]}}, dst: in.dst, move: true})
 			in.op.src[0] = in.dst
 		}
+
 		most = max(most, regs-len(free))
 		reg[i] = in.dst
 		out = append(out, in)
 	}
+
 	// Move the outputs to the input registers of the next step, using a free register as a temporary.
 	at := map[int]int{} // for each register that holds an output, the index of that output
 	for i, id := range p.outputs {
@@ -211,6 +229,7 @@ func (p *program) allocate(order []int, regs int) ([]inst, int, error) {
 		at[to] = at[from]
 		delete(at, from)
 	}
+
 	for i, id := range p.outputs {
 		for r, o := range at {
 			if o == i {
@@ -220,10 +239,12 @@ func (p *program) allocate(order []int, regs int) ([]inst, int, error) {
 		if reg[id] == i {
 			continue
 		}
+
 		if _, taken := at[i]; taken {
 			move(free[0], i)
 		}
 		move(i, reg[id])
+
 		if len(free) > 0 {
 			for r := range regs {
 				if _, taken := at[r]; !taken && r >= 8 {
@@ -233,6 +254,7 @@ func (p *program) allocate(order []int, regs int) ([]inst, int, error) {
 			}
 		}
 	}
+
 	return out, most, nil
 }
 

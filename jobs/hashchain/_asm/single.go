@@ -55,6 +55,7 @@ func emitSingle(vl bool) {
 		pairs: map[int][2]uint64{4: {padding[0], padding[1]}, 5: {}, 6: {}, 7: {padding[6], padding[7]}},
 		names: map[string][]uint64{},
 	}
+
 	name, how := "stepsSingle", "AVX2"
 	if vl {
 		name, how = "stepsSingleVL", "AVX-512VL"
@@ -62,9 +63,11 @@ func emitSingle(vl bool) {
 	TEXT(name, 0, "func(st *[8]uint64, n uint64)")
 	Pragma("noescape")
 	Doc(fmt.Sprintf("%s takes one chain on by n > 0 steps, with BMI2 and %s.", name, how))
+
 	local := AllocLocal(80*8 + 8)
 	x.frame = local
 	left := local.Offset(80 * 8) // the remaining steps are counted on the stack, since no register is free
+
 	st := Load(Param("st"), reg.R10)
 	Load(Param("n"), reg.R11)
 	MOVQ(reg.R11, left)
@@ -75,18 +78,21 @@ func emitSingle(vl bool) {
 	if !vl {
 		VMOVDQU(x.data(0x0007060504030201, 0x080f0e0d0c0b0a09), x.row8)
 	}
+
 	align(64)
 	Label("step")
 	r := *x
 	r.step()
 	DECQ(left)
 	JNZ(LabelRef("step"))
+
 	Load(Param("st"), reg.R10)
 	for i := range 4 {
 		VMOVDQU(x.w[i], Mem{Base: reg.R10, Disp: 16 * i})
 	}
 	VZEROUPPER()
 	RET()
+
 	for name, list := range x.names {
 		GLOBL(name, RODATA|NOPTR)
 		for i, c := range list {
@@ -103,6 +109,7 @@ func (x *single) step() {
 	first := p.sum(constant(k[0]), constant(iv[7]), p.ternary(tableCh, constant(iv[4]), constant(iv[5]), constant(iv[6])), p.bigSigma1(constant(iv[4])))
 	e0 := first.c + iv[3]
 	a0 := first.c + p.ternary(tableMaj, constant(iv[0]), constant(iv[1]), constant(iv[2])).c + p.bigSigma0(constant(iv[0])).c
+
 	extra := func(t int) uint64 {
 		if t >= 1 && t <= 3 {
 			return k[t] + iv[7-t]
@@ -113,6 +120,7 @@ func (x *single) step() {
 		VPADDQ(x.data(extra(2*j), extra(2*j+1)), x.w[j], x.v[j])
 		VMOVDQU(x.v[j], x.word(2*j))
 	}
+
 	MOVQ(U64(e0), x.s[4])
 	MOVQ(U64(a0), x.t[0])
 	ADDQ(x.s[0], x.s[4])
@@ -124,6 +132,7 @@ func (x *single) step() {
 		MOVQ(U64(l.c), x.s[l.at])
 	}
 	MOVQ(U64(iv[0]^iv[1]), x.bc)
+
 	for j := 4; j < 8; j++ {
 		if c := x.pairs[j]; c == [2]uint64{} {
 			VPXOR(x.w[j], x.w[j], x.w[j])
@@ -131,6 +140,7 @@ func (x *single) step() {
 			VMOVDQU(x.data(c[0], c[1]), x.w[j])
 		}
 	}
+
 	var pending []func()
 	for t := 1; t < 80; t++ {
 		// Pair j is computed during rounds 2j-8 and 2j-7.
@@ -144,6 +154,7 @@ func (x *single) step() {
 		pending = pending[len(part):]
 		weave(x.round(t), part)
 	}
+
 	for i, s := range x.s {
 		ADDQ(x.data(iv[i], iv[i]), s)
 	}
@@ -174,6 +185,7 @@ func (x *single) round(t int) []func() {
 	ab, bc, t0, t1, t2 := x.ab, x.bc, x.t[0], x.t[1], x.t[2]
 	var out []func()
 	do := func(i func()) { out = append(out, i) }
+
 	switch {
 	case t <= 3:
 		do(func() { MOVQ(x.word(t), h) })
@@ -184,6 +196,7 @@ func (x *single) round(t int) []func() {
 	default:
 		do(func() { ADDQ(x.word(t), h) })
 	}
+
 	do(func() { MOVQ(f, t2) })
 	do(func() { RORXQ(U8(14), e, t0) })
 	do(func() { RORXQ(U8(18), e, t1) })
@@ -207,6 +220,7 @@ func (x *single) round(t int) []func() {
 	do(func() { XORQ(t1, t2) })
 	do(func() { ADDQ(bc, h) })
 	do(func() { ADDQ(t2, h) })
+
 	x.ab, x.bc = bc, ab
 	x.s = [8]reg.GPPhysical{h, a, b, c, d, e, f, g}
 	return out
@@ -222,6 +236,7 @@ func (x *single) pair(j int) []func() {
 	s, v1, v2, v3, v4, sum := x.v[0], x.v[1], x.v[2], x.v[3], x.v[4], x.v[5]
 	w := at(j)           // holds pair j-8
 	have := !zero(j - 8) // w already holds a term of the sum
+
 	// The terms are added up in w. Pair j-8 is an input of sigma0, so sigma0 is computed before w is changed.
 	const odd = 8                  // the byte offset with which VPALIGNR extracts two words that begin at an odd index
 	s0 := !zero(j-8) || !zero(j-7) // whether the sigma0 term may be non-zero
@@ -243,6 +258,7 @@ func (x *single) pair(j int) []func() {
 			do(func() { VPXOR(s, v1, s) })
 		}
 	}
+
 	term := func(v reg.VecPhysical) {
 		if have {
 			do(func() { VPADDQ(v, w, w) })
@@ -251,6 +267,7 @@ func (x *single) pair(j int) []func() {
 			have = true
 		}
 	}
+
 	if !zero(j-4) || !zero(j-3) {
 		do(func() { VPALIGNR(U8(odd), at(j-4), at(j-3), sum) })
 		term(sum)
@@ -258,6 +275,7 @@ func (x *single) pair(j int) []func() {
 	if s0 {
 		term(s)
 	}
+
 	if !zero(j - 1) {
 		p := at(j - 1)
 		if x.vl {
@@ -279,6 +297,7 @@ func (x *single) pair(j int) []func() {
 			term(v1)
 		}
 	}
+
 	kk := x.data(k[2*j], k[2*j+1])
 	do(func() { VPADDQ(kk, w, v1) })
 	do(func() { VMOVDQU(v1, x.word(2*j)) })

@@ -60,6 +60,7 @@ func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
+
 	if _, err := os.Lstat(out); !errors.Is(err, fs.ErrNotExist) {
 		if err == nil {
 			err = errors.New("the file exists, and a backup is never overwritten")
@@ -70,11 +71,13 @@ func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 	if err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
+
 	datadir.ClearBackups(dir, slog.New(slog.DiscardHandler)) // the node logs any failure at its next start
 	checkFreeSpace := headroomCheck(dir, filepath.Dir(out))
 	if err := checkFreeSpace(d.backupBytes); err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
+
 	part, err := os.CreateTemp(filepath.Dir(out), filepath.Base(out)+".part-*") // 0600
 	if err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
@@ -83,18 +86,21 @@ func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 		_ = part.Close()           // already closed on success
 		_ = os.Remove(part.Name()) // already renamed on success
 	}()
+
 	to := newHashingWriter(part)
 	to.file, to.checkFreeSpace = part, checkFreeSpace
 	info, lost, err := write(ctx, dir, part, to, now)
 	if err != nil {
 		return Info{}, err
 	}
+
 	if err := durable.Replace(out, part, func(io.Writer) error { return nil }); err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
 	if err := durable.TrySyncDir(filepath.Dir(out)); err != nil {
 		return Info{}, fmt.Errorf("back up: %w", err)
 	}
+
 	return info, finishBackup(dir, info, lost)
 }
 
@@ -107,6 +113,7 @@ func write(ctx context.Context, dir string, part *os.File, to *hashingWriter, no
 		return Info{}, nil, err
 	}
 	defer files.dir.remove()
+
 	db, err := openImmutable(part.Name())
 	if err != nil {
 		return Info{}, nil, fmt.Errorf("back up: %w", err)
@@ -116,14 +123,17 @@ func write(ctx context.Context, dir string, part *os.File, to *hashingWriter, no
 	if err != nil {
 		return Info{}, nil, fmt.Errorf("back up: the copy is damaged: %w", err)
 	}
+
 	if err := to.appendDatabase(ctx, part); err != nil {
 		return Info{}, nil, fmt.Errorf("back up the database: %w", err)
 	}
 	desc.DatabaseSHA256 = hex.EncodeToString(to.hash.Sum(nil))
+
 	lostFiles, err := appendBlobs(ctx, &desc.Info, db, to, files)
 	if err != nil {
 		return Info{}, nil, err
 	}
+
 	countLosses(&desc.Info, lost)
 	desc.Bytes = to.size
 	if _, err := to.out.Write(trailer(&desc, to.hash)); err != nil {

@@ -56,6 +56,7 @@ func (r *blobReader) readAll(ctx context.Context, db *sql.DB, maxMissing int64) 
 		}
 		fail(nil)
 	}()
+
 	var header []byte // the next blob's header, or nil if not read yet
 	err = eachBlobFile(ctx, db, func(c jobs.Content) error {
 		if header == nil {
@@ -66,6 +67,7 @@ func (r *blobReader) readAll(ctx context.Context, db *sql.DB, maxMissing int64) 
 				return err
 			}
 		}
+
 		if int64(len(r.missing)) < maxMissing && !isHeaderOf(header, c) {
 			r.missing = append(r.missing, c)
 			return nil
@@ -73,6 +75,7 @@ func (r *blobReader) readAll(ctx context.Context, db *sql.DB, maxMissing int64) 
 		if header == nil {
 			return errBlobList
 		}
+
 		r.count++
 		r.bytes += c.Size
 		if !bytes.Equal(header, blobHeader(c)) {
@@ -81,14 +84,17 @@ func (r *blobReader) readAll(ctx context.Context, db *sql.DB, maxMissing int64) 
 		r.hash.Write(blobHeader(c))
 		headerSum := jobs.Value(header)
 		header = nil
+
 		body := io.TeeReader(io.LimitReader(r.in, c.Size), r.hash)
 		if c.Size > maxBufferedBlob {
 			return r.store(ctx, body, c, headerSum)
 		}
+
 		buf := make([]byte, c.Size)
 		if _, err := io.ReadFull(body, buf); err != nil {
 			return err
 		}
+
 		slots <- struct{}{}
 		pending.Go(func() {
 			if err := r.store(ctx, bytes.NewReader(buf), c, headerSum); err != nil {
@@ -98,6 +104,7 @@ func (r *blobReader) readAll(ctx context.Context, db *sql.DB, maxMissing int64) 
 		})
 		return nil
 	})
+
 	hasExtraBlob := err == nil && header != nil
 	if hasExtraBlob || err == io.EOF || err == io.ErrUnexpectedEOF {
 		return errBlobList
@@ -168,11 +175,13 @@ func dirSink(dir string) (blobSink, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return func(ctx context.Context, r io.Reader, want jobs.Content) (jobs.Value, error) {
 		held, err := files.Receive(space.WithPurpose(ctx, space.Output), r, want.Size) // a restore needs no margin
 		if err != nil {
 			return jobs.Value{}, err
 		}
+
 		if held.Sum == want.Sum {
 			held.Named()
 		}

@@ -50,15 +50,18 @@ func linkBlobs(ctx context.Context, s *snapshot, dir string) (*links, error) {
 	if has, err := s.queryInt(ctx, "SELECT count(*) FROM src.sqlite_schema WHERE name = 'names'"); err != nil || has == 0 {
 		return l, err // earlier schemas have no blobs
 	}
+
 	var err error
 	l.dir, err = newTempDir(l.blobDir, datadir.LinksPrefix)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // without the directory, all blobs are lost
 		return nil, fmt.Errorf("back up: cannot link the inputs and outputs, which needs write access to the data directory: %w", err)
 	}
+
 	if err := l.linkAll(ctx, s); err != nil {
 		l.dir.remove()
 		return nil, err
 	}
+
 	return l, nil
 }
 
@@ -71,6 +74,7 @@ func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 		if err := s.renew(ctx); err != nil {
 			return err
 		}
+
 		if round > 0 {
 			err := sqlrows.Each(ctx, s.conn.QueryContext, newFilesSQL, func(r sqlrows.Scanner) error {
 				var input, output, files []byte
@@ -88,10 +92,12 @@ func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 				return err
 			}
 		}
+
 		var err error
 		if head, err = s.queryInt(ctx, "SELECT coalesce(max(lseq), 0) FROM src.jobs"); err != nil {
 			return err
 		}
+
 		before, isStale := missing, false
 		missing = map[jobs.Value]int64{}
 		err = sqlrows.Each(ctx, s.conn.QueryContext, blobFilesSQL, func(r sqlrows.Scanner) error {
@@ -100,6 +106,7 @@ func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 			if err := r.Scan(&sum, &n); err != nil {
 				return fmt.Errorf("back up: %w", err)
 			}
+
 			exists, err := l.add(jobs.Value(sum))
 			if err == nil && !exists {
 				missing[jobs.Value(sum)] = n
@@ -112,6 +119,7 @@ func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 			return err
 		}
 	}
+
 	return errors.New("back up: inputs and outputs are deleted faster than they can be linked; try again when the node is less busy")
 }
 
@@ -148,6 +156,7 @@ func copyFile(from, to string) (bool, error) {
 		return false, nil // an unreadable file counts as missing
 	}
 	defer in.Close()
+
 	out, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return true, nil
@@ -159,6 +168,7 @@ func copyFile(from, to string) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("back up: copy a blob: %w", withoutPath(err))
 	}
+
 	return true, nil
 }
 

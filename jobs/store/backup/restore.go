@@ -133,6 +133,7 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 	if err := checkEmpty(dir); err != nil {
 		return Report{}, err
 	}
+
 	created := missingDirs(dir)
 	defer func() {
 		if err == nil {
@@ -148,6 +149,7 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 	if len(created) > 0 {
 		durable.InheritOwner(filepath.Dir(filepath.Clean(created[len(created)-1])), created...)
 	}
+
 	lock, err := datadir.Lock(dir, nil)
 	if err != nil {
 		return Report{}, err
@@ -156,6 +158,7 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 	if err := checkEmpty(dir); err != nil { // another restore may have finished before we got the lock
 		return Report{}, err
 	}
+
 	path := filepath.Join(dir, datadir.RestorePart)
 	done := false
 	defer func() {
@@ -164,12 +167,14 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 			_ = errors.Join(os.RemoveAll(filepath.Join(dir, datadir.Blobs)), os.Remove(path), os.Remove(lock.Name())) // the next restore tries again
 		}
 	}()
+
 	part, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
 		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	defer part.Close()
 	durable.InheritOwner(dir, lock.Name(), path)
+
 	if err := os.RemoveAll(filepath.Join(dir, datadir.Blobs)); err != nil { // left by an interrupted restore
 		return Report{}, fmt.Errorf("restore: %w", err)
 	}
@@ -179,6 +184,7 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 			return Report{}, fmt.Errorf("restore: %w", err)
 		}
 	}
+
 	report, err := unpack(ctx, src, part, sink)
 	if err != nil {
 		return Report{}, err
@@ -186,11 +192,13 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 	if report.IsDamaged && mode != skipDamaged {
 		return Report{}, &DamagedBlobsError{src.name, report.Lost}
 	}
+
 	if len(report.Lost) > 0 {
 		if err := markLosses(ctx, path); err != nil {
 			return Report{}, fmt.Errorf("restore: %w", err)
 		}
 	}
+
 	inheritOwnerOfBlobs(dir)
 	if err := errors.Join(part.Sync(), part.Close()); err != nil {
 		return Report{}, fmt.Errorf("restore: %w", err)
@@ -199,12 +207,14 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 		return Report{}, fmt.Errorf("restore: %w", err)
 	}
 	done = true
+
 	_ = os.Chmod(dir, 0o700) // as for a new directory; a volume may belong to root
 	for _, d := range []string{dir, filepath.Dir(dir)} {
 		if err := durable.TrySyncDir(d); err != nil {
 			return Report{}, fmt.Errorf("restore: %w", err)
 		}
 	}
+
 	return report, nil
 }
 

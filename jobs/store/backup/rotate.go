@@ -50,10 +50,12 @@ func List(ctx context.Context, folder string) ([]File, error) {
 	if err := datadir.InitSQLite(); err != nil {
 		return nil, err
 	}
+
 	entries, err := os.ReadDir(folder)
 	if err != nil {
 		return nil, fmt.Errorf("list backups: %w", err)
 	}
+
 	var list []File
 	for _, e := range entries {
 		if !backupNames.MatchString(e.Name()) {
@@ -63,6 +65,7 @@ func List(ctx context.Context, folder string) ([]File, error) {
 			list = append(list, b)
 		}
 	}
+
 	stamp := func(b File) string { return b.Path[len(b.Path)-len(nameTimeLayout+".backup"):] }
 	slices.SortFunc(list, func(a, b File) int { return strings.Compare(stamp(a), stamp(b)) })
 	return list, ctx.Err()
@@ -105,12 +108,14 @@ func CreateInFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 	if err != nil {
 		return "", info, err
 	}
+
 	for at := now; ; at = at.Add(time.Second) { // another node with the same name may have just written a backup
 		file = filepath.Join(folder, Name(d.node, at))
 		if _, err := os.Lstat(file); err != nil {
 			break
 		}
 	}
+
 	var backups []File
 	keep, budget := cmp.Or(r.Keep, math.MaxInt), cmp.Or(r.MaxBytes, math.MaxInt64)
 	if r != (Rotation{}) {
@@ -127,6 +132,7 @@ func CreateInFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 			}
 		}
 	}
+
 	if d.backupBytes > budget {
 		_, err := pruneBackups(backups, keep, budget)
 		return "", info, errors.Join(fmt.Errorf("back up: the backup needs %s, but backups in %s may use only %s; free some space, back up to another disk, or set a higher --max-bytes",
@@ -135,6 +141,7 @@ func CreateInFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 	if backups, err = pruneBackups(backups, math.MaxInt, budget-d.backupBytes); err != nil {
 		return "", info, err
 	}
+
 	info, err = Create(ctx, dir, file, now)
 	// The new backup goes last, even if another has a later time in its name.
 	made := File{Path: file, Bytes: info.Bytes, Complete: err == nil}
@@ -147,6 +154,7 @@ func CreateInFolder(ctx context.Context, dir, folder string, r Rotation, now tim
 	default:
 		file = ""
 	}
+
 	_, pruneErr := pruneBackups(backups, keep, budget)
 	return file, info, errors.Join(err, pruneErr)
 }
@@ -193,17 +201,20 @@ func pruneBackups(list []File, keep int, maxBytes int64) (left []File, err error
 			complete = i
 		}
 	}
+
 	count, total := len(list), totalBytes(list)
 	for i, b := range list {
 		if i == len(list)-1 || i == complete || count <= keep && total <= maxBytes {
 			left = append(left, b)
 			continue
 		}
+
 		if err := os.Remove(b.Path); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, fmt.Errorf("delete an old backup: %w", err)
 		}
 		count, total = count-1, total-b.Bytes
 	}
+
 	return left, nil
 }
 
