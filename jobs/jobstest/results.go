@@ -86,8 +86,7 @@ func testMovedResultNotSkipped(w *fixture) {
 	w.a.record(r.ID, complete(jobs.Value{1, 2, 3})) // R: lseq 10, rseq 7
 	w.a.enqueueCompleted(12)                        // up to lseq 22, rseq 19
 	w.a.record(r.ID, markPulled)                    // R: lseq 23, rseq 7
-
-	w.b.pull(w.a, 5) // b's cursor is at lseq 15, so b lacks R
+	w.b.pull(w.a, 5)                                // b's cursor is at lseq 15, so b lacks R
 	if w.b.has(r.ID) || w.b.Reading().Cursor.At != 15 {
 		w.t.Fatalf("b stands at %+v, has R: %v", w.b.Reading().Cursor, w.b.has(r.ID))
 	}
