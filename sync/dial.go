@@ -58,7 +58,6 @@ func (t *transport) dialPeer(ctx context.Context, _, addr string) (net.Conn, err
 	wg.Go(func() { fallbackErr = try(fallback) })
 	err := try(addr)
 	wg.Wait()
-
 	if err != nil && fallbackErr != nil {
 		// fallbackErr is not wrapped: the API may not listen there, so a refusal does not show that the peer has stopped.
 		return nil, fmt.Errorf("%w; at gossip's address: %s", err, fallbackErr.Error())

@@ -166,7 +166,6 @@ func newOutbox() *outbox {
 func (o *outbox) put(changed []jobs.Changed, peer jobs.ID) (dropped int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-
 	for i := range changed {
 		c := &changed[i]
 		isEcho := c.Via != (jobs.ID{}) && c.Via == peer

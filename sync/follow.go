@@ -331,7 +331,6 @@ func (f *follower) readReply(ctx context.Context, body io.Reader, onFrame func()
 				return reply, nil
 			}
 		}
-
 		if err != nil {
 			return fail(err)
 		}

@@ -70,7 +70,6 @@ func (co *core) snapshot() Peer {
 
 	co.mu.Lock()
 	defer co.mu.Unlock()
-
 	s, c := &co.state, &co.mon.count
 	p := Peer{
 		Node: r.Peer, Session: s.session, Since: s.since, Reason: co.out.reason(), Refused: co.peer.refused,

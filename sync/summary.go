@@ -177,7 +177,6 @@ func appendDigests(ctx context.Context, rows Comparer, bounds []int64, filter jo
 			}
 			d, isComplete, err = rows.Digest(ctx, in, filter, math.MaxInt)
 		}
-
 		if err != nil {
 			return err
 		}

@@ -254,7 +254,6 @@ func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
 			names := sortAsReleased(append(optionNames(inSchedule, programJob), "data"), "kind", "data", "args", "label")
 			err = jobs.Invalid("body", jobs.Clip(name), "value_error.extra", "no such field; a schedule has cron, zone, catch_up, overlap, %s", joinWithAnd(names))
 		}
-
 		if err != nil && !wrong.add(err) {
 			return spec, err
 		}

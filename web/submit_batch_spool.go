@@ -48,7 +48,6 @@ func newSpool(dir string, rc *http.ResponseController, all *atomic.Int64) *spool
 func (q *spool) put(p []byte) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-
 	for len(p) > 0 && !q.closed {
 		// Bytes go to memory only while none are in the file, to stay in order.
 		if q.w == q.r && len(q.mem)-q.head < spoolMemory {
@@ -122,7 +121,6 @@ func (q *spool) spill(p []byte) int {
 func (q *spool) take(p []byte) (n int, more bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-
 	for !q.isReady() && !q.ended && !q.closed {
 		q.changed.Wait()
 	}

@@ -211,7 +211,6 @@ type launch struct {
 func (e *EC2) run(l launch) ([]Instance, *failure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-
 	fault, fail := e.beginCall(Call{
 		Action: "RunInstances", Token: l.Token, Type: l.Type, Subnet: l.Subnet, Profile: l.Profile,
 		Spot: l.Spot, Public: l.Public, IsHardened: l.isHardened,
@@ -336,7 +335,6 @@ type listedInstance struct {
 func (e *EC2) describe(page int, ids []string, match func(listedInstance) bool) (out []listedInstance, more bool, fail *failure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-
 	if _, fail := e.beginCall(Call{Action: "DescribeInstances", Page: page}); fail != nil {
 		return nil, false, fail
 	}
@@ -378,7 +376,6 @@ func (e *EC2) describe(page int, ids []string, match func(listedInstance) bool) 
 func (e *EC2) terminate(ids []string, dry bool) *failure {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-
 	fault, fail := e.beginCall(Call{Action: "TerminateInstances"})
 	if fail != nil {
 		return fail

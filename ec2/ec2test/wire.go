@@ -345,7 +345,6 @@ func (e *EC2) handleTerminate(form url.Values) (any, *failure) {
 func (e *EC2) handleAttribute(form url.Values) (any, *failure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-
 	if _, fail := e.beginCall(Call{Action: "DescribeInstanceAttribute"}); fail != nil {
 		return nil, fail
 	}

@@ -101,7 +101,6 @@ func (c *Cloud) Instances(ctx context.Context) ([]ec2.Instance, error) {
 func (c *Cloud) Launch(_ context.Context, r ec2.Request) (ec2.Instance, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-
 	if x := c.tokens[r.Token]; x != nil {
 		return x.Instance, nil
 	}

@@ -318,7 +318,6 @@ func ReadOutput(from io.Reader, tail *Tail, spill func() (*os.File, error), dir 
 		}
 		size += int64(n)
 	}
-
 	if err == nil && size > max {
 		err = ErrTooLarge
 	}

@@ -167,7 +167,6 @@ func (c *connection) receive() {
 func (c *connection) deliver(r report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-
 	call := c.calls[r.ID]
 	if call == nil {
 		return
@@ -276,7 +275,6 @@ func (c *Command) descriptor(copyTo io.Writer, p *pipe) int {
 func (c *connection) send(o controlMessage, fds ...int) {
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
-
 	var rights []byte
 	if len(fds) > 0 {
 		rights = syscall.UnixRights(fds...)

@@ -88,7 +88,6 @@ func mountJobDir(source *os.Root) (overlayBytes int64, err error) {
 		}
 		return err
 	})
-
 	if err == nil && overlayBytes >= minOverlayBytes && mountOverlay(source, names, hasDirs) == nil {
 		return overlayBytes, nil
 	}

@@ -160,7 +160,6 @@ func (r *Runner) Prepare() { _, _ = r.connection() } // Capture tries again, and
 func (r *Runner) connection() (*connection, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-
 	if r.conn != nil && r.conn.isAlive() {
 		return r.conn, nil
 	}

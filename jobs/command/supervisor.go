@@ -227,7 +227,6 @@ func (s *supervisor) killRunning() {
 func (s *supervisor) start(o controlMessage, fds []int) {
 	s.forkMu.Lock()
 	defer s.forkMu.Unlock()
-
 	if o.HasEnv {
 		s.env = (&exec.Cmd{Env: append([]string{}, o.Env...)}).Environ() // removes duplicates
 	}

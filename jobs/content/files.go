@@ -92,7 +92,6 @@ func Open(dir string, opt Options) (*Files, error) {
 func (f *Files) prepare() error {
 	f.createMu.Lock()
 	defer f.createMu.Unlock()
-
 	tmp := filepath.Join(f.dir, tmpName)
 	if f.isCreated && !isDeleted(tmp) {
 		return nil

@@ -63,7 +63,6 @@ type uploadRefChange struct {
 func (u *uploads) keep(owner string, held *content.Held, referenced bool, until time.Time) (toRelease *content.Held) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-
 	c := u.of[owner]
 	if c == nil {
 		c = &clientUploads{by: map[jobs.Value]*pendingUpload{}}
@@ -286,7 +285,6 @@ func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		}
 		return nil, errNotUploaded(sum)
 	}
-
 	if err == sql.ErrNoRows || err == nil && sha512.Sum512(b) != sum { // if the bytes are damaged, a new upload will replace them
 		return nil, errNotUploaded(sum)
 	}

@@ -245,7 +245,6 @@ func measureInvocation(v jobs.Invocation) (owner string, size int) {
 func (h *Heartbeats) Import(recent []jobs.Invocation, cancelled []jobs.InvocationKey, peerNow, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-
 	h.expire(now)
 	for _, v := range recent {
 		v.FirstAt, v.LastAt = now.Add(v.FirstAt.Sub(peerNow)), now.Add(min(v.LastAt.Sub(peerNow), 0))

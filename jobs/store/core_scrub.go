@@ -37,7 +37,6 @@ const (
 func (s *core) scrub() error {
 	s.scrubbing.Lock()
 	defer s.scrubbing.Unlock()
-
 	upto := s.purged.Load()
 	if upto <= s.scrubbed {
 		return nil

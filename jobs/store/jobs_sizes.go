@@ -55,7 +55,6 @@ func (z *sizeTracker) commit() {
 
 	z.mu.Lock()
 	defer z.mu.Unlock()
-
 	for _, m := range z.changes {
 		for _, s := range []*jobs.Sizes{z.open, z.next} {
 			if s == nil {
@@ -87,7 +86,6 @@ func (s *JobTable) Size(ctx context.Context) error {
 	z := &s.sizeTracker
 	z.scanMu.Lock()
 	defer z.scanMu.Unlock()
-
 	fail := func(err error) error {
 		z.mu.Lock()
 		z.next = nil

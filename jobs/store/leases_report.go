@@ -341,7 +341,6 @@ func (s *Leases) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err err
 		for _, h := range held {
 			unlinking.Go(h.Release)
 		}
-
 		if err != nil {
 			return n, err
 		}

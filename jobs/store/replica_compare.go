@@ -90,7 +90,6 @@ func (s *Replica) summarize(ctx context.Context, in jobs.Range, of jobs.Settled,
 				visit(r)
 			}
 		})
-
 		if err != nil {
 			return false, s.readError("compare jobs", err)
 		}
@@ -159,7 +158,6 @@ func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]
 		if err == nil && next <= at {
 			err = s.read.QueryRowContext(ctx, nextSplitPointSQL, at, in.To).Scan(&next)
 		}
-
 		if err == sql.ErrNoRows {
 			break
 		}
@@ -250,7 +248,6 @@ func (s *Replica) Resend(ctx context.Context, ids []jobs.ID, upto jobs.LSeq) (in
 			}
 			return nil
 		})
-
 		if err != nil {
 			return n, err
 		}
@@ -279,7 +276,6 @@ func (s *Replica) Adopt(ctx context.Context, boot jobs.ID, rows []jobs.Row) ([]j
 			committed = append(committed[:0], w.rows.changed[from:]...)
 			return nil
 		})
-
 		if err != nil {
 			return changed, err
 		}

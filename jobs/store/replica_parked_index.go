@@ -65,7 +65,6 @@ func (p *parkedIndex) get(id jobs.ID) *parkedInfo {
 func (p *parkedIndex) change(by map[jobs.ID]*parkedInfo, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-
 	if p.of == nil {
 		p.of, p.refs, p.wanted = map[jobs.ID]*parkedJob{}, map[jobs.Value]int{}, map[jobs.Value]*wantedBlob{}
 		p.groups = map[groupKey]map[jobs.ID]*parkedInfo{}
@@ -204,7 +203,6 @@ func (p *parkedIndex) summary() (s jobs.Parking) {
 func (p *parkedIndex) wants(limit int) (out []jobs.Want) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-
 	for c := range p.classes {
 		class := &p.classes[c]
 		front, back := class.Front(), class.Back()

@@ -292,7 +292,6 @@ func (s *Store) inspect(ctx context.Context, path string) (version int, err erro
 	if err == nil && verdict != "ok" {
 		err = fmt.Errorf("%w: %s", errCheck, verdict)
 	}
-
 	if err == nil {
 		err = s.unmarkDamaged()
 	}
@@ -415,7 +414,6 @@ func (s *core) Boot() jobs.ID { return s.boot }
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-
 	if err := s.checkOwner(); err != nil { // leave the connections open: closing one would checkpoint and delete the WAL
 		return errors.Join(err, durable.Release(s.lock))
 	}

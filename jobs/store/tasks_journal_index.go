@@ -79,7 +79,6 @@ func (s *TaskTable) UpdateIndex(ctx context.Context, u IndexUpdate) error {
 		}
 		return nil
 	})
-
 	if err == nil {
 		s.tryScrub()
 	}

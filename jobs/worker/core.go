@@ -319,7 +319,6 @@ func (c *core) dropStopped() {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-
 	for _, h := range c.stop {
 		if _, ok := c.exec.Remove(h); ok {
 			continue

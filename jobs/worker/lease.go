@@ -192,7 +192,6 @@ func (w *worker) reuseLease(l jobs.Lease) bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 	}
-
 	if l.Start.Done > h.reached.Done && !h.ended {
 		return false
 	}

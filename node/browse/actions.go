@@ -182,7 +182,6 @@ func (b *Browser) isStopping() bool {
 func (b *Browser) start(a *action, run func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-
 	own, running := 0, 0
 	for _, other := range b.actions {
 		if other.owner != a.owner {
@@ -388,7 +387,6 @@ func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
 	if jobs.CodeOf(err) == jobs.CodeNotFound {
 		return a, errNoAction
 	}
-
 	if err == nil {
 		defer body.Close() //nolint:errcheck // read-only
 		err = json.NewDecoder(body).Decode(&a)

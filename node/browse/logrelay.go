@@ -88,7 +88,6 @@ type liveQuery struct {
 func (r *logRelay) read(q liveQuery) (attempts []liveAttempt, age time.Duration, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-
 	w := r.watches[q.ID]
 	if w == nil && q.IsOpen {
 		w, err = r.addWatch(q)
@@ -177,7 +176,6 @@ func (r *logRelay) request(owner, run string) *api.LogRequest {
 func (r *logRelay) store(id jobs.ID, owner string, lease int, up *api.LogUpload) api.LogReceipt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-
 	w := r.watches[id]
 	if w == nil || w.owner != owner {
 		return api.LogReceipt{}

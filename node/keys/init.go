@@ -188,7 +188,6 @@ func Renew(dir string, nodes []Host, ttl time.Duration, now time.Time) ([]string
 		return nil, err
 	}
 	defer unlock()
-
 	var renewed []string
 	for _, folder := range dirs {
 		name := filepath.Base(folder)

@@ -27,7 +27,6 @@ type loader struct {
 func (l *loader) committed(changed []jobs.Changed) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-
 	added := 0
 	for i := range changed {
 		j := &changed[i].Job

@@ -122,7 +122,6 @@ func (p *puller) reserveUntilDelivered(ctx context.Context, a *pull.Answer) func
 	return func(written bool) {
 		p.markingPulls.RLock()
 		defer p.markingPulls.RUnlock()
-
 		end := func() { cancel(); <-ended }
 		if !written {
 			end()

@@ -70,7 +70,6 @@ func (e *engine) explainJob(ctx context.Context, j *Job) (action, why string) {
 			break
 		}
 	}
-
 	switch {
 	case err != nil:
 		return "fail", err.Error()

@@ -47,7 +47,6 @@ func (l withLister) list(ctx context.Context) (inputs, all []string, _ error) {
 			parts = append(parts, rel, describeStamp(stamp))
 			return nil
 		})
-
 		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 			return nil, nil, fmt.Errorf("--with %s: %w", pathErr.Path, pathErr.Err)
 		}

@@ -96,7 +96,6 @@ func (e *cronEntry) key() cronName { return cronName{e.Owner, e.Name} }
 func (c *Cron) load(ctx context.Context) (*cronTable, error) {
 	c.tableMu.Lock()
 	defer c.tableMu.Unlock()
-
 	version := c.registry.RegistryVersion()
 	if version == c.table.version {
 		return c.table, nil
@@ -346,7 +345,6 @@ func (c *Cron) check(ctx context.Context, s *cron.Schedule) error {
 func (c *Cron) Remove(ctx context.Context, owner, name string) (jobs.Durability, error) {
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
-
 	known, err := c.readVersions(ctx, owner, name)
 	if err != nil {
 		return jobs.Durability{}, err

@@ -206,7 +206,6 @@ func (c *Cron) fire(ctx context.Context, due []slotSubmission, now time.Time) {
 		if f.order.Input != nil {
 			defer f.order.Input.Release()
 		}
-
 		if err != nil || exists {
 			c.finish(ctx, f, now, err)
 			continue

@@ -73,7 +73,6 @@ func (ds *disputeTable) wait(j *store.ReadyJob, now time.Time) time.Duration {
 func (ds *disputeTable) recordRefusal(j *store.ReadyJob, v verdict, now time.Time) time.Duration {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
-
 	d, isKnown := ds.of[groupOf(j)]
 	if d.attempt != claimOf(j) {
 		d = dispute{attempt: claimOf(j), kind: j.Kind}

@@ -29,7 +29,6 @@ func (d *Dispatcher) checkTicket(ctx context.Context, ticket string) (jobs.ID, e
 		}
 		id, err = d.leases.TicketJob(ticket)
 	}
-
 	if err == nil && jobs.WorkerOf(ctx) != "" {
 		return id, d.checkLeaseHolder(ctx, ticket)
 	}

@@ -14,7 +14,6 @@ import (
 func (r *Registrar) AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error) {
 	r.changeMu.Lock()
 	defer r.changeMu.Unlock()
-
 	behind := r.commit.Pair.Behind()
 	all, err := r.catalog.Programs(ctx)
 	if err != nil {

@@ -425,7 +425,6 @@ func (v *Verifier) Status() api.AuditStatus {
 	rows, _ := v.Quarantines()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-
 	st := api.AuditStatus{
 		Rate: v.rate, Checked: v.checked.Load(), Wrong: v.wrong.Load(), Settled: v.settled.Load(), Skipped: v.skipped.Load(),
 		Disputed: len(v.disputes), Doubted: max(v.stored-len(v.disputes), len(v.suspects)), Samples: len(v.samples), Running: v.running.Load(),

@@ -74,7 +74,6 @@ func (f *fileCache) copyFiles(ctx context.Context, files []client.TaskFile, read
 			_ = root.Remove(file.Path) // the file may not exist
 			err = downloadTo(ctx, file, read, root)
 		}
-
 		if isNoSpace(err) {
 			return fmt.Errorf("the worker's temporary directory has no room for %s, of %d MiB: %w", file.Path, (file.Size+1<<20-1)>>20, err)
 		}

@@ -197,7 +197,6 @@ func (s *scheduler) beginRequest(ctx context.Context) (request, bool) {
 func (s *scheduler) endRequest(r request, leased []*client.Taken) []*reservation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-
 	s.requests--
 	s.requested -= r.jobs
 	s.held += len(leased)

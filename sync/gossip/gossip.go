@@ -452,7 +452,6 @@ func (g *Agent) clearPeer(node string) {
 func (g *Agent) notifyEngine() {
 	g.notifyMu.Lock()
 	defer g.notifyMu.Unlock()
-
 	g.mu.Lock()
 	var now *Member
 	if g.peer != nil {
@@ -511,7 +510,6 @@ const (
 func (n *logLimiter) allow(key string, delay time.Duration) (missed int, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-
 	now := time.Now()
 	if len(n.seen) >= maxLogRecords && n.seen[key] == nil {
 		maps.DeleteFunc(n.seen, func(_ string, x *logRecord) bool { return now.Sub(x.last) > logInterval })

@@ -84,7 +84,6 @@ func ping(addr, cluster string, keys [][]byte, timeout time.Duration) (time.Dura
 			return time.Since(begin), nil
 		}
 	}
-
 	if _, silent := errors.AsType[memberlist.NoPingResponseError](err); silent {
 		err = fmt.Errorf("no answer in %s", timeout)
 	}

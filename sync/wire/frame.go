@@ -297,7 +297,6 @@ func DecodeHello(payload []byte) (Hello, error) {
 		}
 		return err
 	})
-
 	if err == nil {
 		err = h.Identity.check("store_id", "boot_id")
 		if err == nil && h.LiveFrom > h.Head {
@@ -307,7 +306,6 @@ func DecodeHello(payload []byte) (Hello, error) {
 			err = fmt.Errorf("hello: %w", err)
 		}
 	}
-
 	if err != nil {
 		return Hello{}, err
 	}
@@ -361,7 +359,6 @@ func DecodeHeartbeat(payload []byte) (Heartbeat, error) {
 		}
 		return err
 	})
-
 	if err != nil {
 		return Heartbeat{}, err
 	}
@@ -557,7 +554,6 @@ func DecodeEnd(payload []byte) (End, error) {
 		}
 		return err
 	})
-
 	switch {
 	case err != nil:
 		return End{}, err

@@ -246,7 +246,6 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 		}
 		return err
 	})
-
 	if err == nil {
 		err = checkRow(j, seen)
 	}

@@ -131,7 +131,6 @@ func newRateLimiter(n int64, minBurst int) *rate.Limiter {
 func (t *accounts) get(key accountKey, now time.Time) *account {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-
 	a := t.byKey[key]
 	if a == nil {
 		t.makeRoom(now)

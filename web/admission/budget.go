@@ -176,7 +176,6 @@ func (b *budget) tryAcquire(c *Claim) error {
 func (b *budget) acquire(ctx context.Context, c *Claim) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-
 	p := &b.pools[c.pool]
 	if len(p.waiting) == 0 && !p.exceedsCallerLimit(c) && !p.isFull(c) {
 		p.grant(c)
@@ -233,7 +232,6 @@ func (c *Claim) resize(bytes int64) {
 	b := &c.owner.gate.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-
 	p := &b.pools[c.pool]
 	if _, ok := p.granted[c]; !ok {
 		return

@@ -371,7 +371,6 @@ func (w *window) omitHeaders() bool {
 func (w *window) acknowledge(s *Submitted) (windowLine, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-
 	if len(w.lines) == 0 || w.reader.sent == 0 {
 		return windowLine{}, false
 	}

@@ -129,7 +129,6 @@ func (c *Client) runExchange(ctx context.Context, x *exchange) {
 	e := &c.enrolment
 	e.mu.Lock()
 	defer e.mu.Unlock()
-
 	if renewed {
 		e.backoff = 0
 	}

@@ -192,7 +192,6 @@ func (c *Client) sendReports(ctx context.Context, w jobs.Worker, batch []jobs.Re
 		orders = reply.Orders
 		return nil
 	})
-
 	if err == nil {
 		c.setCommands(node, orders)
 	}
@@ -223,7 +222,6 @@ func (c *Client) Orders(idle time.Duration) (drain bool, most time.Duration) {
 	p := &c.pair
 	p.mu.Lock()
 	defer p.mu.Unlock()
-
 	hasOrders, isUnlimited := false, false
 	for _, o := range p.commands {
 		if now.Sub(o.at) >= commandsTTL {

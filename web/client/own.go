@@ -222,7 +222,6 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 			report.Lease.l.reportState.Store(reportUnsent)
 		}
 	}
-
 	if isTooLarge(err) && len(reports) > 1 {
 		return c.reportHalves(ctx, reports)
 	}

@@ -62,7 +62,6 @@ func (s *poolSlots) awaitDemand(ctx context.Context, hasBacklog bool) int {
 func (s *poolSlots) demand(hasBacklog bool) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-
 	if s.isReleasing && s.unstarted > 0 {
 		return 0
 	}

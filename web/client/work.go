@@ -276,7 +276,6 @@ func (c *Client) takeJobs(ctx context.Context, kind string, o WorkOptions, n int
 		t, invalid := c.decodeBatchJob(&batch.Jobs[i], o.Lease)
 		taken, err = append(taken, t), cmp.Or(err, invalid)
 	}
-
 	if err != nil {
 		for _, t := range taken {
 			t.Close()

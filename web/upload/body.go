@@ -222,7 +222,6 @@ func (b *Body) Close() {
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
-
 	if b.closed {
 		return
 	}

@@ -95,7 +95,6 @@ func ParseInt(s string) (n uint64, suggestion string, ok bool) {
 			r.Mul(r, power(1000, int64(i)+1))
 		}
 	}
-
 	if !ok || !r.IsInt() {
 		return reject()
 	}
@@ -173,7 +172,6 @@ func ParseDuration(s string) (time.Duration, error) {
 			return 0, fmt.Errorf("%q has no unit; use %ss, %sm, %sh or %sd", s, text, text, text, text)
 		}
 	}
-
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("invalid duration %q; examples: 500ms, 10m, 30d", s)
@@ -207,13 +205,11 @@ func parseFloat(s string, isSeconds bool) (float64, error) {
 	if isPercent && perr == nil {
 		return 0, fmt.Errorf("invalid number %q; use %g", s, share/100)
 	}
-
 	if err != nil {
 		if suggestion := suggestForms(text, func(form string) error { _, err := parseFloat(form, isSeconds); return err }); suggestion != "" {
 			return 0, fmt.Errorf("invalid number %q; use %s", s, suggestion)
 		}
 	}
-
 	switch {
 	case (err != nil || math.IsNaN(f) || math.IsInf(f, 0)) && isSeconds:
 		return 0, fmt.Errorf("invalid number of seconds %q; examples: 300, 5m", s)

@@ -120,7 +120,6 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 				}
 				return nil
 			})
-
 			if err != nil {
 				if err != errStopped {
 					yield(Record{}, fmt.Errorf("read the table from %s: %w", Describe(name), err))
@@ -191,7 +190,6 @@ func (t *Table) scanRows(ctx context.Context, path string, stdin io.Reader, emit
 		isTitle = false
 		return emit(row)
 	})
-
 	if err == nil && isTitle {
 		return fmt.Errorf("it lacks the header %q", t.HeaderLine)
 	}

@@ -134,7 +134,6 @@ func (w *Writer) Append(records ...Record) error {
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-
 	w.buf = w.buf[:0]
 	for _, r := range records {
 		if r.Time.IsZero() {

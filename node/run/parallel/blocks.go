@@ -357,7 +357,6 @@ func (src pipeSource) splitStream(ctx context.Context, emit func(header, data []
 			}
 		}
 	})
-
 	if err == nil || err == errStop {
 		return nil
 	}
@@ -393,7 +392,6 @@ func (src pipeSource) streamBlocks(ctx context.Context) iter.Seq2[input.Record, 
 			}
 			return nil
 		})
-
 		if err != nil {
 			yield(input.Record{}, err)
 		}

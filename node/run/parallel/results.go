@@ -145,7 +145,6 @@ func (t *resultTable) write(e joblog.Entry, names, values []string, stdout, stde
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-
 	if t.format == ".json" {
 		row := map[string]any{"V": values, "Stdout": out.String(), "Stderr": errOut.String()}
 		for i, value := range e.Values() {
@@ -167,7 +166,6 @@ func (t *resultTable) write(e joblog.Entry, names, values []string, stdout, stde
 		}
 		t.hasHeader, err = true, w.WriteAll(rows)
 	}
-
 	if err != nil {
 		return fmt.Errorf("--results: %w", err)
 	}

@@ -173,7 +173,6 @@ func (r *reader) scan(ctx context.Context, s source, emit func([]string) error) 
 		name = "the command line"
 		err = consume(bufio.NewReader(strings.NewReader(strings.Join(s.values, r.delimiter) + r.delimiter)))
 	}
-
 	if err == nil || err == errStop {
 		return nil
 	}

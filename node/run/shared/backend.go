@@ -230,7 +230,6 @@ func (b *backend) CleanUp(ctx context.Context, isOver bool) {
 			_ = b.node.CancelOpenJobs(ctx, b.Tag) // a failure does not affect the results
 		}
 	}
-
 	if err != nil {
 		b.Tally.Update(func(sum *run.Summary) { sum.Warnings = append(sum.Warnings, describeUnpurgedSecrets(b.Tag, err)) })
 	}

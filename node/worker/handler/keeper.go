@@ -176,7 +176,6 @@ func (p *Pool) awaitHello(proc *process, deadline time.Time) (hello handlerwire.
 func (p *Pool) addMember(proc *process, hello handlerwire.Frame, generation int) (*member, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-
 	if err := checkHello(hello, p.kinds); err != nil {
 		return nil, fmt.Errorf("invalid hello from the handler process: %w", err)
 	}

@@ -195,7 +195,6 @@ func tokenRevoke(c *cli.Context, ui *term.Terminal) error {
 		if errors.Is(err, keys.ErrNoToken) {
 			err = &term.Failure{Exit: term.ExitNotFound, Code: "not_found", Err: err, Hint: "'workmanager token ls' lists them"}
 		}
-
 		if err == nil {
 			revoked = append(revoked, id)
 			if f == term.FormatTable {

@@ -204,7 +204,6 @@ func submitAll(ctx context.Context, ui *term.Terminal, c *cli.Context, cl *clien
 			v, err = submit(ctx, cl, input, keys[i])
 		}
 		t.Finish()
-
 		if err == nil {
 			accepted.Add(1)
 		} else if !errors.Is(err, client.ErrUnreachable) && ctx.Err() == nil {

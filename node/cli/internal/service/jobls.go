@@ -74,7 +74,6 @@ func jobList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		s.Newest = false
 		all, totals, err = collectJobs(c, cl, s, false)
 	}
-
 	switch {
 	case err != nil:
 	case s.Sort != "" && (f == term.FormatTable || f == formatWide):

@@ -388,7 +388,6 @@ func (d *doctor) checkGossip(ctx context.Context, addr string) {
 	} else {
 		d.add("port", OK, "", "gossip at %s responds over TCP", addr)
 	}
-
 	switch {
 	case udpErr == nil:
 		d.add("port", OK, "", "gossip at %s responds over UDP in %s", addr, display.Duration(took))

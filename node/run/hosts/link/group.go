@@ -366,7 +366,6 @@ func (g *Group) State() (state State) {
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-
 	var reasons []string
 	canExpectHost := false
 	for _, s := range g.sources {

@@ -188,7 +188,6 @@ func (a *allocator) allocate(ctx context.Context, r *request, args []string) err
 			a.failed = failedRequests{}
 		})
 	})
-
 	switch {
 	case !wasUsed && IsExternal(err):
 		return &refusal{kind: transientRefusal, reason: err.Error()}

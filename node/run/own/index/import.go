@@ -187,7 +187,6 @@ func (x *Index) enterPhase(ctx context.Context, s *segment, reached phase) error
 			return requeue(j)
 		}})
 	}
-
 	if err == nil && s.HasPurges {
 		_, err = x.purgeSegment(s, nil)
 	}

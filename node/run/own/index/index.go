@@ -169,7 +169,6 @@ func (x *Index) catchUp(ctx context.Context) {
 		return
 	}
 	defer x.unlock()
-
 	if x.lastImport >= wanted {
 		return
 	}

@@ -202,7 +202,6 @@ func (n *Node) tryConnect(isOverdue bool) (_ net.Conn, poll time.Duration, _ err
 		}
 		conn, err = net.Dial("unix", n.socket)
 	}
-
 	if err != nil {
 		select {
 		case <-n.hostedNode.ended:
