@@ -178,7 +178,6 @@ func toWireInstance(s listedInstance) wireInstance {
 	if code, _, ok := strings.Cut(s.Reason, ": "); ok && s.state.Dead() {
 		w.Reason = &wireReason{code, s.Reason} // EC2's message repeats the code
 	}
-
 	for k, v := range s.Tags {
 		w.Tags = append(w.Tags, wireTag{k, v})
 	}

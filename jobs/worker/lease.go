@@ -28,7 +28,6 @@ func (w *worker) leaseLoop(ctx context.Context) error {
 			w.log.Warn("cut off for too long", "timeout", w.cfg.CutoffTimeout)
 			return ErrCutOff
 		}
-
 		if !room {
 			w.pause(ctx, capacityCheckInterval)
 			continue
@@ -38,7 +37,6 @@ func (w *worker) leaseLoop(ctx context.Context) error {
 		leases, err := w.src.Lease(ctx, w.identity(), capacity)
 		// Add the leases even if ctx has ended meanwhile: they were granted to this worker, which must release them.
 		w.add(leases)
-
 		switch {
 		case err == nil:
 			w.recordCall(true)
