@@ -1,7 +1,7 @@
 -- The database of one node, workmanager.db in its data directory, as it is after the last migration.
 --
--- This file is documentation: the files in migrations/ create the database, and schema_test.go checks that the two
--- agree. A name in backquotes is a Go name, in package store unless it has a package.
+-- This file is documentation: the files in migrations/ create the database, and store_migrate_schema_test.go checks
+-- that the two agree. A name in backquotes is a Go name, in package store unless it has a package.
 --
 -- OVERVIEW
 --

@@ -18,5 +18,5 @@
 //	audit.go      AuditLog: operators' actions, logins, enrolments and rejected callers
 //	refusals.go   the counts of rejections by reason, and Stats for the metrics
 //
-// The tests that need a whole server are web/admission_*_test.go.
+// The tests that need a whole server are web/server_admission_*_test.go.
 package admission
