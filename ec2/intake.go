@@ -44,10 +44,12 @@ func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []
 				all++
 			}
 		}
+
 		k := cmp.Or(in.kinds[b.Kind], &kindArrivals{jobs: all, shortTerm: Arrivals{seconds: shortPeriodSeconds}})
 		arrived := float64(max(all-k.jobs, 0))
 		k.steady.Add(now, arrived)
 		k.shortTerm.Add(now, arrived)
+
 		// b.Run is a job's duration: the recent mean if b.Measured is set, and otherwise an estimate.
 		median := b.Run
 		if b.Measured {
@@ -55,6 +57,7 @@ func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []
 			median = slices.Sorted(slices.Values(k.means))[len(k.means)/2]
 		}
 		k.jobs, kinds[b.Kind] = all, k
+
 		hasOpenHandlerJobs := b.Handler != nil && all > b.Ended
 		if arrived > 0 || hasOpenHandlerJobs {
 			k.activeAt = now
@@ -64,15 +67,18 @@ func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []
 		} else if len(b.Queued) > 0 {
 			k.needs = b.Queued[0].Needs
 		}
+
 		p := Program{ProgramBacklog: b, Rate: cmp.Or(k.steady.Rate(now), k.shortTerm.Rate(now)), Usual: median, Needs: k.needs, ActiveAt: k.activeAt}
 		if b.Handler != nil {
 			k.observeHandlerKind(now, &p)
 		}
+
 		isOpen := all > b.Ended || len(b.Running) > 0 || b.Unserved.Count > 0
 		if isOpen || now.Sub(p.ActiveAt) < longIdle {
 			out = append(out, p)
 		}
 	}
+
 	in.kinds = kinds
 	return out
 }

@@ -22,6 +22,7 @@ func (p *planner) fleetWorkOf(k *Program) (rest Program, isNeeded bool) {
 	if k.Handler == nil {
 		return rest, true
 	}
+
 	rest.Running = nil
 	free := k.OutsideSlots
 	for _, r := range k.Running {
@@ -31,6 +32,7 @@ func (p *planner) fleetWorkOf(k *Program) (rest Program, isNeeded bool) {
 			free--
 		}
 	}
+
 	// Outside workers may be stuck, or busy with other kinds. So if the queue has not been empty for the drain time, stop
 	// counting on them and leave all queued jobs to the fleet.
 	t := p.cfg.DrainTime(p.in.Boot)
@@ -38,10 +40,12 @@ func (p *planner) fleetWorkOf(k *Program) (rest Program, isNeeded bool) {
 	if k.OutsideSlots == 0 || isStalled {
 		return rest, true
 	}
+
 	duration := p.estimateDuration(k)
 	throughput := float64(k.OutsideSlots) / max(duration.Seconds(), epsilon)
 	rest.Rate = max(k.Rate-throughput, 0)
 	spare := max(int64(max(throughput-k.Rate, 0)*t.Seconds()), int64(free))
+
 	rest.Queued = nil
 	for _, q := range k.Queued {
 		taken := min(q.Count, spare)
@@ -53,12 +57,14 @@ func (p *planner) fleetWorkOf(k *Program) (rest Program, isNeeded bool) {
 	if len(rest.Queued) > 0 || rest.Rate > 0 {
 		return rest, true
 	}
+
 	// The outside workers can do all the work. A running instance still leases some of the jobs, and would never seem
 	// surplus if those counted as demand. So ignore its jobs if they are short and the outside workers have room for
 	// them.
 	if duration < p.cfg.shortIdle() && int64(len(rest.Running)) <= spare {
 		rest.Running = nil
 	}
+
 	return rest, false
 }
 
@@ -71,6 +77,7 @@ func (p *planner) planHandlers() {
 		if k.Handler == nil || p.in.LeaderLacksHandlers {
 			continue
 		}
+
 		rest, _ := p.fleetWorkOf(k)
 		if slices.ContainsFunc(rest.Queued, fits) {
 			p.claimAllowance(k.Handler)
@@ -81,6 +88,7 @@ func (p *planner) planHandlers() {
 			}
 		}
 	}
+
 	for _, version := range p.in.Awaited {
 		p.planRollout(version)
 	}
@@ -116,6 +124,7 @@ func (p *planner) planTrial(version *jobs.Program, f *VersionFailure) {
 	if !isDue {
 		return
 	}
+
 	p.programs.extraLaunchReason = "a trial of " + f.Kind + " is due"
 	i := slices.IndexFunc(p.active, func(m *Machine) bool { return !m.canServe(version) && !p.hasLongProgram(m) })
 	if i >= 0 && len(p.active) >= p.cfg.Max {

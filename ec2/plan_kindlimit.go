@@ -30,11 +30,13 @@ func (p *planner) limitedWork(fleet map[string]*Machine) map[string]*limitedWork
 		if k.Limit == nil {
 			continue
 		}
+
 		w := all[k.Limit.Kind]
 		if w == nil {
 			w = &limitedWork{openByKind: map[string]int64{}}
 			all[k.Limit.Kind] = w
 		}
+
 		var open int64
 		for _, q := range k.Queued {
 			if p.whyUnfit(k.Handler, q.Needs) == "" {
@@ -48,10 +50,12 @@ func (p *planner) limitedWork(fleet map[string]*Machine) map[string]*limitedWork
 				w.runningOutside++
 			}
 		}
+
 		w.openByKind[k.Kind] = open
 		w.open += open
 		w.seconds += float64(open) * p.estimateDuration(k).Seconds()
 	}
+
 	return all
 }
 
@@ -77,6 +81,7 @@ func capDemands(demands []demand, slots, drainTime float64) bool {
 	if count <= slots+epsilon {
 		return false
 	}
+
 	// Subtract epsilon, so that slots that fill exactly n machines are not rounded up to n+1 machines.
 	allowed := slots * drainTime * (1 - epsilon)
 	for i := range demands {
@@ -87,5 +92,6 @@ func capDemands(demands []demand, slots, drainTime float64) bool {
 			d.variance = 0 // no burst can exceed the limit
 		}
 	}
+
 	return true
 }

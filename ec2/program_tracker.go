@@ -38,6 +38,7 @@ func (t *programTracker) observe(now time.Time, d Demand, toggles uint64) {
 	if t.toggles != toggles || now.Sub(t.lastCountedAt) > maxAge {
 		t.toggles, t.withoutPrograms = toggles, 0
 	}
+
 	running, waiting := map[string][]jobs.RunningJob{}, false
 	hasSandbox := map[string]bool{} // keyed by worker
 	for _, k := range d.Programs {
@@ -50,6 +51,7 @@ func (t *programTracker) observe(now time.Time, d Demand, toggles uint64) {
 			hasSandbox[j.Worker] = hasSandbox[j.Worker] || isSandboxed
 		}
 	}
+
 	hasWorkingHost := false
 	for id, m := range inOrder(t.inventory.machines) {
 		x := &m.programs
@@ -62,6 +64,7 @@ func (t *programTracker) observe(now time.Time, d Demand, toggles uint64) {
 			was := t.shapes[m.Type]
 			t.shapes[m.Type] = jobs.Needs{Cores: max(resources.Cores, was.Cores), Memory: max(resources.Memory, was.Memory), Arch: resources.Arch}
 		}
+
 		x.hasRequested = x.hasRequested || hasOffer || hasSandbox[id]
 		switch {
 		case x.hasRequested:
@@ -76,6 +79,7 @@ func (t *programTracker) observe(now time.Time, d Demand, toggles uint64) {
 			t.log.Warn("instance never asked for programs", "instance", id)
 		}
 	}
+
 	if hasWorkingHost {
 		t.withoutPrograms = 0
 	}

@@ -177,11 +177,13 @@ func (t *versionTracker) trackNewest(newest jobs.Programs, a *allowance) {
 		if before[id] != nil {
 			continue
 		}
+
 		a.isUnused[id] = true
 		if before != nil {
 			t.dropReportsWithoutID(&p)
 		}
 	}
+
 	maps.DeleteFunc(t.records, func(id string, _ versionRecord) bool { return t.newest[id] == nil })
 	maps.DeleteFunc(a.isUnused, func(id string, _ bool) bool { return t.newest[id] == nil })
 	maps.DeleteFunc(t.unlisted, func(id string, _ []Version) bool { return !t.inventory.hasWorker(id) })
@@ -236,9 +238,11 @@ func (t *versionTracker) observe(now time.Time, d Demand, awaited []*jobs.Progra
 			}
 		}
 	}
+
 	for _, m := range t.inventory.machines {
 		t.observeSilence(now, m, len(isWaiting) > 0, node)
 	}
+
 	records := versionRecords{}
 	for _, p := range d.Handlers {
 		if r := t.observeVersion(now, &p, isWaiting[p.ID], node); r.Revision > 0 {
@@ -272,15 +276,18 @@ func (t *versionTracker) observeVersion(now time.Time, p *jobs.Program, isWaitin
 	if len(r.Instances) > 0 && r.Toggles < node.toggles {
 		r = versionRecord{Revision: r.Revision + 1}
 	}
+
 	for id, m := range inOrder(t.inventory.machines) {
 		history, report := m.handlers.historyOf(p), findVersion(m.handlers.versions, p)
 		if report.State == VersionReady && history.readyAt.IsZero() {
 			history.readyAt = now
 		}
+
 		why := m.whyFailed(report, isWaiting && history.readyAt.IsZero())
 		if why == "" || history.hasFailed {
 			continue
 		}
+
 		// A follower does not mark the failure of a live machine as counted, because it may yet become the leader.
 		history.hasFailed = node.leads || m.isDead()
 		if node.leads && !slices.Contains(r.Instances, id) {
@@ -289,9 +296,11 @@ func (t *versionTracker) observeVersion(now time.Time, p *jobs.Program, isWaitin
 			t.countFailure(now, &r, m, node.toggles)
 		}
 	}
+
 	if !node.leads || len(r.Instances) == 0 {
 		return r
 	}
+
 	isRecovering, isProven := t.checkRecovery(now, p, r.FailedAt)
 	if isProven {
 		return versionRecord{Revision: r.Revision + 1}
@@ -328,6 +337,7 @@ func (t *versionTracker) countFailure(now time.Time, r *versionRecord, m *machin
 	r.Instance, r.FailedAt = m.ID, now
 	r.Toggles = toggles
 	r.Revision++
+
 	switch {
 	case !r.IsBlocked():
 		r.Instances = append(slices.Clone(r.Instances), m.ID)
@@ -339,6 +349,7 @@ func (t *versionTracker) countFailure(now time.Time, r *versionRecord, m *machin
 	default:
 		r.Trials++
 	}
+
 	r.TrialAt = time.Time{}
 	if r.Trials >= 0 && r.Trials < len(trialDelays) {
 		r.TrialAt = now.Add(t.cfg.Scaled(trialDelays[r.Trials]))
