@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -197,4 +198,56 @@ func TestDocs_albumsRunInOrderWithKeys(t *testing.T) {
 			t.Errorf("%s sees %d schedules, want %d", token, len(list.Schedules), want)
 		}
 	}
+}
+
+// The page's long job is interrupted by a deploy and by a kill, each in the middle of a batch. A third
+// attempt freezes after it has read the cursor, and continues once a fourth has finished the job.
+//
+// Guarantee: applications.
+func TestDocs_interruptedLongJobProcessesEachRowOnce(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	harness.Need(t, false, "python3")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	dir := t.TempDir()
+	harness.WriteText(t, filepath.Join(dir, "bonus.py"), sourceFiles(t, applicationsPage)["bonus.py"])
+
+	query := func(sql string) string {
+		const script = `import sqlite3, sys; print(*sqlite3.connect("shop.db").execute(sys.argv[1]))`
+		return harness.OutputIn(t, dir, `python3 -c "$1" "$2"`, script, sql)
+	}
+	checkPoints := func(when string, want ...string) {
+		t.Helper()
+		got := query("SELECT points, count(*) FROM accounts GROUP BY points ORDER BY points")
+		if !slices.Contains(want, got) {
+			t.Fatalf("%s, the (points, accounts) are %s, want one of %q", when, got, want)
+		}
+	}
+	startWorker := func(name string, argv []string) *harness.Process {
+		return harness.LaunchBy(t, func(cmd *exec.Cmd) error {
+			cmd.Dir = dir
+			cmd.Env = append(cmd.Env, "WORKMANAGER_NODE="+n.URL(""), "PYTHONPATH="+harness.RepoPath("web/clients"))
+			return harness.StartHere(cmd)
+		}, name, argv...)
+	}
+
+	query(`CREATE TABLE accounts AS WITH ids(id) AS (SELECT 1 UNION SELECT id + 1 FROM ids WHERE id < 950) SELECT id, 0 AS points FROM ids`)
+	id := n.SubmitWith("bonus", "retries=0", "")
+
+	// The process may exit before the cancelled handler has committed its second batch.
+	startWorker("deployed", pythonCommand("client_bonus.py", "deploy")).MustSucceed()
+	checkPoints("after the deploy", "(0, 850) (10, 100)", "(0, 750) (10, 200)")
+
+	startWorker("killed", pythonCommand("client_bonus.py", "kill")).Wait(harness.SyncTimeout)
+	checkPoints("after the kill", "(0, 750) (10, 200)", "(0, 650) (10, 300)")
+
+	frozen := startWorker("frozen", pythonCommand("client_bonus.py", "freeze"))
+	frozen.AwaitText("freezing")
+	startWorker("last", []string{"python3", "-B", "bonus.py"})
+	n.AwaitOutput(id, "")
+	checkPoints("after the job", "(10, 950)")
+
+	frozen.Signal(syscall.SIGCONT)
+	frozen.AwaitText("the old attempt has returned")
+	checkPoints("after the old attempt", "(10, 950)")
 }
