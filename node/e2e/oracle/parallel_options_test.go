@@ -58,6 +58,16 @@ var optionFiles = map[string]string{
 
 // deliberateDifferences lists the calls whose results differ on purpose. A call matches if it has
 // a word of each list, counting the options' first names and the name of the base command.
+//
+// These further differences need no entry:
+//   - -q with -X or -N repeats the whole argument around {}, even if that has a space.
+//   - --citation prints nothing.
+//   - --filter sees several columns in {} joined by spaces.
+//   - --rpl does not expand one tag within the code of another.
+//   - --results turns --lb and -u off.
+//   - --halt with -k prints the outputs of all jobs that have finished.
+//   - --round-robin with -k gives the blocks to the jobs strictly in turn.
+//   - With --pipe, -N, -n and -L count an empty line at the start of a block.
 var deliberateDifferences = []struct{ first, second, reason string }{
 	{"--help --version", "", "the text describes this program"},
 	{"--number-of-cpus --number-of-cores --number-of-threads", "", "all print the CPUs that this process may use"},

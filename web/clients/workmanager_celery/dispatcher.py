@@ -352,7 +352,12 @@ def _continue_in_thread(delivery: Delivery, step: Callable[[], None]) -> None:
 
 
 def _is_foreign(job: workmanager.Attempt) -> bool:
-    """Report whether a job is another client's. Every task has a label, which a token with --serves does not get."""
+    """Report whether a job is another client's. Every task has a label, which a token with --serves does not get.
+
+    The worker cannot see that client's revocations, so it discards the task only if it finds REVOKED before the
+    task's eta. Otherwise, as after a rollback, the task runs at its time. It runs at once if the worker lacks the
+    sender's result backend, if the result was forgotten, or if an operator sent the task and postponed its job.
+    """
     return not job.label and not job.name.startswith(lost.CLEANUP_PREFIX)
 
 
