@@ -94,7 +94,7 @@ func (d Disk) InodeLadder(files int64) Ladder {
 		return unlimited(files)
 	}
 	all := files + int64(min(d.FreeInodes, math.MaxUint32))
-	warn := all - int64(min(d.Inodes/10, 100_000))
+	warn := all - int64(min(d.Inodes/10, 100_000)) // on a large disk, a tenth would warn too early
 	return Ladder{Used: files, DeleteEarly: fraction(all, 2.0/3), Warn: warn, Stop: [...]int64{all, all, all, all}}
 }
 

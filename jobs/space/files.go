@@ -77,7 +77,8 @@ func (f Files) atLastQuarter(used int64, p Purpose) int64 {
 
 // Quota returns the bytes that a client who has used may fill with inputs for p. That is its share, except on a disk
 // where other files than the store and its backups take more than half. There, one share could leave other clients
-// nothing, so in the last quarter a client gets only a quarter of the present room.
+// nothing, so in the last quarter a client gets only a quarter of the present room. With the margin of a new job, that
+// begins when the room is 69% full.
 func (f Files) Quota(used int64, p Purpose) int64 {
 	share, quarter := f.share(), f.Max()/jobs.CallerShare
 	if isCrowded := f.Disk.Free+Copies*(f.Bytes+f.DatabaseBytes) < f.Disk.Total/2; isCrowded {

@@ -95,7 +95,7 @@ func (w *refWriter) findSmallBlob(r *jobs.Row, n int64, c jobs.Content) ([]byte,
 
 // A client may attach the small input or output of one of its jobs to another job, by hash. Few
 // clients do, and the indexes for that lookup cost each job a write to a random page. So they are created by the
-// first such request.
+// first such request, which blocks other writes while it reads all jobs.
 const (
 	indexSmallBlobsSQL = `
 CREATE INDEX IF NOT EXISTS tasks_small_input  ON tasks (substr(input, 1, 6))  WHERE small_input  IS NOT NULL;

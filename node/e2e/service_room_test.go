@@ -220,7 +220,7 @@ func TestDisk_warningPrecedesRefusalAndItsAdviceWorks(t *testing.T) {
 		"enlarge":             func(p *smallPair) { p.remount("size=128m,nr_inodes=2000", "a", "b") },
 	}
 
-	_, runbook, _ := strings.Cut(harness.ReadText(t, harness.RepoPath("web/docs/alerts.md")), "## WorkmanagerHistoryOutgrowsDisk\n")
+	_, runbook, _ := strings.Cut(harness.ReadText(t, harness.RepoPath("web/docs/troubleshooting.md")), "## The disk is full\n")
 	runbook, _, _ = strings.Cut(runbook, "\n## ")
 
 	for limit, load := range map[string]struct {
@@ -253,7 +253,7 @@ func TestDisk_warningPrecedesRefusalAndItsAdviceWorks(t *testing.T) {
 				} else {
 					p.awaitAdvice(load.firstAdvice)
 					if !strings.Contains(runbook, advice) {
-						t.Errorf("neither the warning nor its section of alerts.md advises %s", advice)
+						t.Errorf("neither the warning nor its section of troubleshooting.md advises %s", advice)
 					}
 				}
 

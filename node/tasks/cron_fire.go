@@ -33,6 +33,8 @@ const (
 // errAwaitingCopy delays a slot from before this node's start, while the node lacks part of the peer's history. A copy
 // brings a schedule before the jobs of its slots, and a job with a large output stays parked until that arrives.
 // If the peer is lost during the copy, the slot fires once a new peer has joined, even if the lost peer had fired it.
+// The slot is skipped if the next one comes, or the catch-up time passes, before the copy ends. The log and
+// "schedule ls" report the wait.
 var errAwaitingCopy = errors.New("it waits until this node has copied the jobs of its peer, which may have run it")
 
 // cronEntry is a version of a schedule, and its progress at this node.
