@@ -100,7 +100,7 @@ func (m *twoMachines) runJob(n *harness.Node, data string) {
 }
 
 // Each row gives every spelling of a wildcard, as *, to its flags.
-func TestAddresses_wildcardIsLikeEmptyHost(t *testing.T) {
+func TestNode_wildcardIsLikeEmptyHost(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const b = "--listen 10.9.0.2:5000 --gossip 10.9.0.2:7946 --join 10.9.0.1:7946"
@@ -201,7 +201,7 @@ func (m *twoMachines) serveEC2() (fake *ec2test.EC2, env []string) {
 }
 
 // Both nodes join both names, and Debian resolves a machine's own name to 127.0.1.1.
-func TestAddresses_gossipPrefersJoinBeyondLoopback(t *testing.T) {
+func TestNode_gossipPrefersJoinBeyondLoopback(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const flags = "--listen :5000 --gossip :7946"
@@ -209,7 +209,7 @@ func TestAddresses_gossipPrefersJoinBeyondLoopback(t *testing.T) {
 }
 
 // The route to the peer is unknown, as when DNS lacks its name yet. Here, the host has no IPv6 route.
-func TestAddresses_gossipPrefersDefaultRouteIfPeerIsUnknown(t *testing.T) {
+func TestNode_gossipPrefersDefaultRouteIfPeerIsUnknown(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	m := newTwoMachines(t)
@@ -220,14 +220,14 @@ func TestAddresses_gossipPrefersDefaultRouteIfPeerIsUnknown(t *testing.T) {
 	m.startPair(flags+" --join 127.0.1.1:7946 --join [fd00::2]:7946", flags+" --join 10.9.0.1:7946")
 }
 
-func TestAddresses_processWorkersBypassProxy(t *testing.T) {
+func TestFleet_processWorkersBypassProxy(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	m := newTwoMachines(t)
 	m.runJob(m.startNode(m.a, []string{deadProxy, "NO_PROXY=other.example"}, "--listen 10.9.0.1:5000 --fleet process"), "data")
 }
 
-func TestAddresses_discoveredPeerBypassesProxyLikeConfiguredNode(t *testing.T) {
+func TestClients_discoveredPeerBypassesProxyLikeConfiguredNode(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	m := newTwoMachines(t)
@@ -241,7 +241,7 @@ func TestAddresses_discoveredPeerBypassesProxyLikeConfiguredNode(t *testing.T) {
 	m.runJob(b, "after")
 }
 
-func TestAddresses_proxyHintWorksWhenPasted(t *testing.T) {
+func TestClients_proxyHintWorksWhenPasted(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	m := newTwoMachines(t)
