@@ -6,12 +6,15 @@ import (
 	"crypto/sha512"
 	"encoding/json"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 )
 
@@ -47,8 +50,7 @@ func TestDocs_readmeFirstScreen(t *testing.T) {
 		return out
 	}
 
-	worker := "cd " + shellWord(harness.RepoPath(".")) + "; exec env " + strings.TrimSuffix(commandWith(".work("), "&")
-	harness.Launch(t, "worker", "env", "WORKMANAGER_NODE="+n.URL(""), "bash", "-c", worker)
+	harness.Launch(t, "worker", "env", "WORKMANAGER_NODE="+n.URL(""), "bash", "-c", readmeWorker(t))
 	if got := shell(greet); string(got) != "Hello, Ann\n" {
 		t.Errorf("%s printed %q", greet, got)
 	}
@@ -94,4 +96,20 @@ func TestDocs_curlThatSavesUsesFail(t *testing.T) {
 			}
 		}
 	}
+}
+
+// readmeWorker saves the README's Python worker, and returns a shell command that runs it as the README does.
+func readmeWorker(t *testing.T) string {
+	t.Helper()
+	readme, dir := harness.RepoPath("README.md"), t.TempDir()
+	command := regexp.MustCompile(`(?m)^(.* python3 .*) &$`).FindStringSubmatch(harness.ReadText(t, readme))
+	if command == nil {
+		t.Fatal("the README starts no Python worker")
+	}
+
+	for name, source := range sourceFiles(t, readme) {
+		harness.WriteText(t, filepath.Join(dir, name), source)
+	}
+	jobstest.Check(t, os.Symlink(harness.RepoPath("web"), filepath.Join(dir, "web")))
+	return "cd " + shellWord(dir) + "; exec env " + command[1]
 }

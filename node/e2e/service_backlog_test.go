@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -80,15 +79,9 @@ func TestDisk_readmeWorkerDrainsAFullPair(t *testing.T) {
 
 // startReadmeWorker runs the README's command for the Python worker, as an operator of node a.
 func (p *smallPair) startReadmeWorker(t *testing.T) {
-	readme := harness.ReadText(t, harness.RepoPath("README.md"))
-	command := regexp.MustCompile(`(?m)^(.*\.work\(.*) &$`).FindStringSubmatch(readme)
-	if command == nil {
-		t.Fatal("the README starts no Python worker")
-	}
-
 	harness.Launch(t, "worker", "env",
 		"WORKMANAGER_NODE=https://"+p.a.Addr,
 		"WORKMANAGER_CA="+filepath.Join(p.keys, "ca.crt"),
 		"WORKMANAGER_TOKEN="+p.made.Tokens["operator"],
-		"bash", "-c", "cd "+shellWord(harness.RepoPath("."))+"; exec env "+command[1])
+		"bash", "-c", readmeWorker(t))
 }
