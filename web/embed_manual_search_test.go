@@ -71,6 +71,68 @@ func TestSearch(t *testing.T) {
 		}
 	})
 
+	t.Run("the words of other queues find ours", func(t *testing.T) {
+		for query, want := range map[string]string{
+			"graceful shutdown":       "workers#deploy-without-interrupting-jobs",
+			"purge a queue":           "jobs#empty-a-queue",
+			"dead letter queue":       "jobs#dead-letters",
+			"recurring tasks":         "scheduling#cron",
+			"cap on monthly spending": "fleet#limits-on-cost",
+		} {
+			if _, links := searchManual(t, h, query); !slices.Contains(links[:min(len(links), 3)], want) {
+				t.Errorf("%q: got %q, want %s among the first three", query, links, want)
+			}
+		}
+	})
+
+	t.Run("sections with one of the words follow the others", func(t *testing.T) {
+		_, gpus := searchManual(t, h, "GPUs")
+		_, airflow := searchManual(t, h, "Airflow")
+		_, links := searchManual(t, h, "GPUs Airflow")
+		if len(gpus) == 0 || len(airflow) == 0 || !slices.Contains(links, gpus[0]) || !slices.Contains(links, airflow[0]) {
+			t.Errorf("got %q, want the best of %q and of %q", links, gpus, airflow)
+		}
+
+		// A heading counts for more than the text, but only the section on GPUs has two of the words.
+		_, links = searchManual(t, h, "Airflow, nvidia CUDA_VISIBLE_DEVICES")
+		one, both := slices.Index(links, "celery#airflow"), slices.Index(links, "run-rules#cores-memory-and-gpus")
+		if both < 0 || one < both {
+			t.Errorf("got %q, want the section on GPUs before that on Airflow", links)
+		}
+	})
+
+	t.Run("a section that only points elsewhere is not listed", func(t *testing.T) {
+		for query, stub := range map[string]string{
+			"why does a job wait": "dashboard#why-does-a-job-wait",
+			"upgrade a pair":      "operations#upgrade-a-pair",
+			"on call":             "operations#on-call",
+		} {
+			if _, links := searchManual(t, h, query); len(links) == 0 || slices.Contains(links, stub) {
+				t.Errorf("%q: got %q, want results without %s", query, links, stub)
+			}
+		}
+	})
+
+	t.Run("excerpts are escaped", func(t *testing.T) {
+		excerpt, mark := regexp.MustCompile(`</small><p>(.*)</p></li>`), strings.NewReplacer("<mark>", "", "</mark>", "")
+		var all string
+		for _, query := range []string{"ops.token", "worker.py", "client.env", "curl"} {
+			page, _ := searchManual(t, h, query)
+			for _, m := range excerpt.FindAllStringSubmatch(page, -1) {
+				if text := mark.Replace(m[1]); text != html.EscapeString(html.UnescapeString(text)) {
+					t.Errorf("%q: the excerpt %q is not escaped", query, m[1])
+				}
+				all += m[1]
+			}
+		}
+
+		for _, pattern := range []string{`<mark>[^<]*&gt;`, `</mark>[^<]*&gt;`} {
+			if !regexp.MustCompile(pattern).MatchString(all) {
+				t.Errorf("no excerpt matches %s; choose queries whose results have a >", pattern)
+			}
+		}
+	})
+
 	t.Run("guides precede the reference", func(t *testing.T) {
 		_, links := searchManual(t, h, "Idempotency-Key")
 		first := slices.IndexFunc(links, isReference)

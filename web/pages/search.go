@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"html"
-	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,79 +16,66 @@ const (
 	maxResults    = 15 // of the guides, and again of the reference
 	excerptWords  = 32
 	// A term in a section's heading or its page's title counts this much. In its text it counts less than 1.
-	headingWeight, titleWeight = 3, 1
+	headingWeight, titleWeight = 1, 0.5
 )
 
 // referencePages are generated. In the results, the guides come first.
 var referencePages = []string{"api", "cli", "metrics"}
 
-// stopWords are ignored in a query. Several are rare in the manual, and would decide the order.
-var stopWords = strings.Fields("a an and are can did do does doesn don how i if in is isn it my of on or s should t the to was what when where why with won")
-
-// weighTerms returns the terms of a query that the manual has. The rarer a term, the higher its weight.
-func weighTerms(sections []section, query string) map[string]float64 {
-	weights := map[string]float64{}
-	add := func(term string) (isKnown bool) {
-		count := 0
-		for i := range sections {
-			count += min(sections[i].inHeading[term]+sections[i].inText[term], 1)
-		}
-		if count > 0 {
-			weights[term] = math.Log(1 + float64(len(sections))/float64(count))
-		}
-		return count > 0
-	}
-
-	for _, name := range tokensOf(query) {
-		if slices.Contains(stopWords, name) {
-			continue
-		}
-		if strings.ContainsAny(name, "-_") && add(name) { // otherwise its words may find something
-			continue
-		}
-		for _, stem := range stemsOf(name) {
-			add(stem)
-		}
-	}
-	return weights
-}
+// pageWeights scale the scores of the pages that readers seek more or less often than others.
+var pageWeights = map[string]float64{"troubleshooting": 1.3, "design": 0.6, "performance": 0.7, "upgrading-old": 0.5, "index": 0.7, "glossary": 0.7}
 
 type result struct {
 	*section
 	score       float64
-	isHeading   bool // the heading has all terms
+	isPartial   bool // the section has only one of several concepts
+	isHeading   bool // the heading has all concepts
 	isReference bool
 }
 
-// search returns the sections that have the only term, or at least two of them, the best first.
-func search(sections []section, weights map[string]float64) []result {
-	var results []result
-	for i := range sections {
-		s := &sections[i]
-		r, found := result{section: s, isHeading: true, isReference: slices.Contains(referencePages, s.page)}, 0
-		for term, weight := range weights {
+// rate returns how well a section matches a query. The score is 0 if the section has none of the concepts.
+func (s *section) rate(concepts []concept) result {
+	r, found := result{section: s, isHeading: true, isReference: slices.Contains(referencePages, s.page)}, 0
+	for _, c := range concepts {
+		best, isInHeading := 0.0, false
+		for term, weight := range c {
 			count := float64(s.inText[term])
 			score := count / (count + 1 + float64(len(s.words))/200) // a long section needs more matches
-			score += float64(headingWeight*min(s.inHeading[term], 1) + titleWeight*min(s.inTitle[term], 1))
-			r.score += math.Round(1000 * weight * score) // whole numbers have the same sum in any order
-			r.isHeading = r.isHeading && s.inHeading[term] > 0
-			if score > 0 {
-				found++
-			}
+			score += headingWeight*float64(min(s.inHeading[term], 1)) + titleWeight*float64(min(s.inTitle[term], 1))
+			best = max(best, weight*score)
+			isInHeading = isInHeading || s.inHeading[term] > 0
 		}
 
-		if s.page == "troubleshooting" { // most readers come with a symptom
-			r.score *= 2
+		r.score += best
+		r.isHeading = r.isHeading && isInHeading
+		if best > 0 {
+			found++
 		}
-		if found > 0 && found >= min(len(weights), 2) {
-			r.score *= float64(found * found)
+	}
+
+	r.score *= float64(found) * cmp.Or(pageWeights[s.page], 1)
+	r.isPartial = found < min(len(concepts), 2)
+	return r
+}
+
+// search returns the sections that have any of the concepts, the best first.
+func search(sections []section, concepts []concept) []result {
+	var results []result
+	for i := range sections {
+		if r := sections[i].rate(concepts); r.score > 0 {
 			results = append(results, r)
 		}
 	}
 
 	slices.SortStableFunc(results, func(a, b result) int {
-		return cmp.Or(jobs.CompareBool(b.isHeading, a.isHeading), jobs.CompareBool(a.isReference, b.isReference), cmp.Compare(b.score, a.score))
+		return cmp.Or(
+			jobs.CompareBool(a.isPartial, b.isPartial),
+			jobs.CompareBool(b.isHeading, a.isHeading),
+			jobs.CompareBool(a.isReference, b.isReference),
+			cmp.Compare(b.score, a.score),
+		)
 	})
+
 	shown := map[bool]int{}
 	return slices.DeleteFunc(results, func(r result) bool {
 		shown[r.isReference]++
@@ -98,7 +84,14 @@ func search(sections []section, weights map[string]float64) []result {
 }
 
 // excerpt returns, as HTML, the words around the first match of the rarest term, or the opening if the heading matches.
-func (r *result) excerpt(weights map[string]float64) string {
+func (r *result) excerpt(concepts []concept) string {
+	weights := concept{}
+	for _, c := range concepts {
+		for term, weight := range c {
+			weights[term] = max(weights[term], weight)
+		}
+	}
+
 	weightOf := func(word string) (weight float64) {
 		word = strings.ToLower(word)
 		for term := range weights {
@@ -146,11 +139,11 @@ func (s *Site) ServeSearch(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	sections := m.sections()
-	weights := weighTerms(sections, query)
+	concepts := parseQuery(sections, query)
 	var list strings.Builder
-	for _, r := range search(sections, weights) {
+	for _, r := range search(sections, concepts) {
 		fmt.Fprintf(&list, "<li><a href=\"%s#%s\">%s</a> <small>%s</small><p>%s</p></li>\n",
-			r.page, r.anchor, html.EscapeString(r.heading), html.EscapeString(r.title), r.excerpt(weights))
+			r.page, r.anchor, html.EscapeString(r.heading), html.EscapeString(r.title), r.excerpt(concepts))
 	}
 
 	body := `<h1>Search</h1><ol class="results">` + list.String() + "</ol>"

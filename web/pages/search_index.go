@@ -3,6 +3,7 @@ package pages
 import (
 	"html"
 	"strings"
+	"unicode"
 
 	"workmanager/jobs/lazyregexp"
 )
@@ -34,12 +35,25 @@ func parseSections(page, title, body string) (sections []section) {
 	texts := headingTag.Compiled().Split(body, -1)
 	for i, m := range headingTag.Compiled().FindAllStringSubmatch(body, -1) {
 		heading, text := plain(m[2]), plain(texts[i+1])
+		isNamed := i == 0 || page == "alerts" // readers search for the name of a page or an alert
+		if !isNamed && isStub(texts[i+1]) {
+			continue
+		}
+
 		sections = append(sections, section{
 			page: page, title: title, anchor: m[1], heading: heading, words: strings.Fields(text),
 			inTitle: countTerms(title), inHeading: countTerms(heading), inText: countTerms(text),
 		})
 	}
 	return sections
+}
+
+// isStub reports whether the HTML of a section only points elsewhere: it is one short sentence with a link.
+func isStub(body string) bool {
+	const maxWords = 20
+	words := strings.Fields(anyTag.ReplaceAllString(body, ""))
+	isOneSentence := !strings.Contains(strings.Join(words, " "), ". ") && !strings.Contains(body, "<pre")
+	return isOneSentence && len(words) <= maxWords && strings.Contains(body, "<a ")
 }
 
 func tokensOf(text string) []string {
@@ -66,7 +80,7 @@ func countTerms(text string) map[string]int {
 
 // stemsOf returns the words of a name without their inflections, so that "retries" finds "retried".
 func stemsOf(name string) []string {
-	words := strings.FieldsFunc(name, func(r rune) bool { return r == '-' || r == '_' })
+	words := strings.FieldsFunc(name, func(r rune) bool { return r == '-' || r == '_' || unicode.IsSpace(r) })
 	for i, word := range words {
 		for _, suffix := range inflections {
 			word = suffix.ReplaceAllString(word, "$1$2")
