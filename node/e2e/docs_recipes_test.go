@@ -215,3 +215,22 @@ func TestDocs_emptyingCancelsOnlyWaitingJobsOfItsKind(t *testing.T) {
 	n.wantState(running, "leased")
 	n.wantState(unrelated, "queued")
 }
+
+func TestDocs_failedJobOfARunShowsItsCause(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const setup = `set +e; export PATH="$1:$PATH" XDG_STATE_HOME="$PWD" XDG_CACHE_HOME="$PWD" WORKMANAGER_OUTPUT=table` + "\n"
+	commands := strings.Split(strings.TrimSpace(recipesOf(t, "troubleshooting.md", "A job failed", 2)[0]), "\n")
+	wants := []string{"exit code 3", "division by zero", "expr 6 /", "division by zero"}
+	if len(commands) != len(wants) {
+		t.Fatalf("the recipe has %d commands, want %d", len(commands), len(wants))
+	}
+
+	dir := t.TempDir()
+	for i, command := range commands {
+		out := harness.OutputIn(t, dir, setup+"exec 2>&1\n"+command+"\necho exit code $?", filepath.Dir(harness.Binary))
+		if !strings.Contains(out, wants[i]) {
+			t.Errorf("%s: got %q, want %q in it", command, out, wants[i])
+		}
+	}
+}
