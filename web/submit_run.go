@@ -90,7 +90,7 @@ func (s *submitServer) await(r *http.Request, id jobs.ID, wait time.Duration) (j
 	return s.reader.Job(r.Context(), id, 0)
 }
 
-// notYetError returns the error for a job that is still open. A stop is no reason for a 503: the job is stored, and a
+// notYetError returns the error for a job that is still open. Even a stop gives a 504: the job is stored, and after a 503 a
 // caller without a key would submit it again.
 func (s *submitServer) notYetError(v *jobs.View, wait time.Duration, mode jobs.GroupMode) error {
 	cause := fmt.Sprintf("job %s is %s after %v", v.ID, v.State(), wait)

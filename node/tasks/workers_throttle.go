@@ -58,7 +58,8 @@ func (d declinedJob) isExpired(now time.Time) bool { return now.Sub(d.at).Abs() 
 // throttleOf reports whether a worker gets only probes of jobs like j, and returns a copy of its record if it is an outlier.
 func (c *chooser) throttleOf(ctx context.Context, worker string, j *store.ReadyJob) (r *record, isThrottled bool) {
 	ws := c.workers
-	if r = ws.outlierRecord(recordKeyOf(worker, j.Owner, j.Kind, &j.Task)); r == nil {
+	r = ws.outlierRecord(recordKeyOf(worker, j.Owner, j.Kind, &j.Task))
+	if r == nil {
 		return nil, false
 	}
 
@@ -181,7 +182,7 @@ func (c *chooser) excludeThrottledKinds(ctx context.Context, q *jobs.LeaseQuery)
 }
 
 // recordGrant notes that j is chosen for a request. A probe that outlasts the failed attempts is a good sign, so the next
-// one does not wait for its end, and the intervals start anew.
+// one does not wait for its end, and the intervals restart.
 func (c *chooser) recordGrant(ctx context.Context, q *jobs.LeaseQuery, j *store.ReadyJob) {
 	_, isThrottled := c.throttleOf(ctx, q.Worker, j)
 

@@ -74,7 +74,7 @@ type Site struct {
 
 // Result is the outcome of a Load.
 type Result struct {
-	Failed  int           // jobs with a good input that failed for good
+	Failed  int           // jobs with a good input that failed permanently
 	Took    time.Duration // until the last job ended
 	GoodAt  time.Duration // when the last job with a good input ended
 	Urgent  time.Duration // the longest wait for a first lease of a good job with a priority

@@ -175,7 +175,8 @@ func (s *simulation) advance(w *simulatedWorker) time.Duration {
 	}
 
 	if name := w.nameAt(s.now); name != w.name {
-		w.name, w.askAt, w.leasedAt = name, s.now, s.now
+		w.name = name
+		w.askAt, w.leasedAt = s.now, s.now
 		s.isHealthy[name] = w.BrokenUntil == w.BrokenFrom
 	}
 
