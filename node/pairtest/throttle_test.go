@@ -59,7 +59,7 @@ func pairLoads(seed uint64) []taskstest.Load {
 	backlog := taskstest.Inputs(seed, 120, 0, 10*second, 0)
 	badRun := slices.Concat(taskstest.Inputs(seed, 1000, 0, second, 1), taskstest.Inputs(seed, 20, 0, second, 0))
 	stream := taskstest.Inputs(seed, 200, second, 4*second, 0)
-	return []taskstest.Load{
+	loads := []taskstest.Load{
 		{Name: "apart,r0", Workers: apart, Inputs: backlog},
 		{Name: "apart,r2", Workers: apart, Inputs: backlog, Retries: 2},
 		{Name: "apart,trickle,r0", Workers: apart, Inputs: taskstest.Inputs(seed, 60, 5*second, second/10, 0)},
@@ -70,4 +70,13 @@ func pairLoads(seed uint64) []taskstest.Load {
 		{Name: "90%", Workers: healthy, Inputs: taskstest.Inputs(seed, 1000, 0, 15*second, 0.9)},
 		{Name: "outage,r10", Workers: healthy, Inputs: stream, Retries: 10, OutageFrom: 30 * second, OutageUntil: 150 * second},
 	}
+
+	// A node learns of its peer's workers within a second or so. Until then, a broken worker counts as the only one.
+	for i := range loads {
+		loads[i].Inputs = slices.Clone(loads[i].Inputs)
+		for k := range loads[i].Inputs {
+			loads[i].Inputs[k].At += 3 * second
+		}
+	}
+	return loads
 }
