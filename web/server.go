@@ -75,8 +75,8 @@ type Config struct {
 	IsCatchingUp func() bool
 	// IsPeerInSync reports whether the peer is up and current, so that it may accept what this node refuses. It may be nil.
 	IsPeerInSync func() bool
-	// IsPeerFull reports whether the peer refuses new jobs for lack of space. It may be nil.
-	IsPeerFull func() bool
+	// IsPeerFull reports whether the peer lacks the space for a new job with an input of about size bytes. It may be nil.
+	IsPeerFull func(ctx context.Context, size int64) bool
 	// Hosts are the accepted Host headers of a node without keys; nil accepts all, for
 	// tests.
 	Hosts *auth.Hosts
@@ -101,7 +101,7 @@ type Server struct {
 	stale         func() error
 	isCatchingUp  func() bool
 	isPeerInSync  func() bool
-	isPeerFull    func() bool
+	isPeerFull    func(ctx context.Context, size int64) bool
 	origin        *http.CrossOriginProtection
 	beginShutdown context.CancelCauseFunc // cancels gate.Ending
 	errorCounts   errorCounts

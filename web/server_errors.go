@@ -153,7 +153,7 @@ func (s *Server) mayPeerServe(r *http.Request, code jobs.Code) bool {
 	}
 
 	isNewJob := code == jobs.CodeDiskFull && slices.Contains(submitRoutes, r.Pattern)
-	if isNewJob && s.isPeerFull != nil && s.isPeerFull() {
+	if isNewJob && s.isPeerFull != nil && s.isPeerFull(r.Context(), r.ContentLength) {
 		return false
 	}
 	return s.isPeerInSync != nil && s.isPeerInSync()

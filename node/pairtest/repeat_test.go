@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"workmanager/web/api"
 )
@@ -52,6 +53,29 @@ func TestFullNode_invitesNoRepeatOfAJobThatItsPeerRefusesToo(t *testing.T) {
 		p.y.setFull(false)
 		requireInvited(true)
 		p.x.setFull(false)
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+func TestFullNode_invitesNoRepeatOfAnInputThatFitsAtNeitherNode(t *testing.T) {
+	err := runUnstartedPair(t, 1, func(p *virtualPair) {
+		const inputBytes = 100 << 10
+		for _, n := range []*virtualNode{p.x, p.y} {
+			n.cfg.Limits.InputBytes, n.cfg.Limits.ContentBytes = inputBytes, 10*inputBytes
+			n.replaceDisk()
+		}
+		p.settle()
+
+		input := func(i int) string { return fmt.Sprintf("%*d", inputBytes, i) }
+		for i := range 9 { // new inputs stop a little before the limit
+			resp, text := p.x.request("POST", "/v1/kinds/k/jobs", input(i))
+			p.require(resp.StatusCode/100 == 2, "job %d: got %d %s", i, resp.StatusCode, text)
+		}
+		p.sleep(5 * time.Second)
+
+		p.require(!p.x.invitesRepeat(http.StatusInsufficientStorage, "POST", "/v1/kinds/k/jobs", input(9)), "got an invitation to repeat")
 	})
 	if err != nil {
 		t.Error(err)

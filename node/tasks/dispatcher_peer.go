@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/content"
 	"workmanager/jobs/space"
 	peersync "workmanager/sync"
 )
@@ -198,6 +199,13 @@ func (d *Dispatcher) checkPeerSpace(ctx context.Context, batch []jobs.Order) err
 func (d *Dispatcher) PeerRoom() (left int64, ok bool) {
 	report, receivedAt := d.peer.lastReport()
 	return report.Room, d.now().Sub(receivedAt).Abs() <= peerReportTTL
+}
+
+// PeerLacksRoom reports whether the peer, by a recent report, has no room for a new input of size bytes.
+func (d *Dispatcher) PeerLacksRoom(ctx context.Context, size int64) bool {
+	_, isRecent := d.PeerRoom()
+	left, _ := d.peer.reserveSpace(0, d.blobs.FileBytes(), space.PurposeOf(ctx))
+	return isRecent && size > max(left, content.SmallBytes) // a small input is stored in the database
 }
 
 func (d *Dispatcher) exchangeIfDue(ctx context.Context) {
