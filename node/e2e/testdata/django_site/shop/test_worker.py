@@ -141,7 +141,11 @@ class IsolationTests(SimpleTestCase):
                     if how == "hang":
                         backend.client.cancel(result.id)
                     self.assertIsNone(finished(serve.enqueue("next")).return_value)
-                    self.assertEqual(finished(monitored.count_leftovers.enqueue()).return_value, [0, 0])
+
+                    # The worker keeps an attempt until it has the response to its report, which a caller may overtake.
+                    deadline = time.monotonic() + TIMEOUT
+                    while (leftovers := finished(monitored.count_leftovers.enqueue()).return_value) != [0, 0]:
+                        self.assertLess(time.monotonic(), deadline, f"got leftovers {leftovers}, want none")
 
     def test_slot_keeps_its_cache_backend(self):
         for count in 2 * [monitored.count_cache_backends, monitored.acount_cache_backends]:
