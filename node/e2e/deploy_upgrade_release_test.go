@@ -28,7 +28,7 @@ import (
 
 // lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
 // on what a release lacks has its own constant.
-const lastRelease = "ff23bc86"
+const lastRelease = "6db6954d"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.
 // Migrating a million jobs needs about 90 MB of memory.
@@ -54,6 +54,9 @@ const releaseWithoutOutputMargin = "bbbdfcd0"
 
 // releaseWithoutRepeats is the last release whose clients do not repeat a request that a full or stale node refuses.
 const releaseWithoutRepeats = "a8a76005"
+
+// releaseWithoutThrottle is the last release that does not throttle a worker that keeps failing.
+const releaseWithoutThrottle = "ff23bc86"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -141,6 +144,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{releaseWithoutOutputMargin, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutStaleHeader, releaseFeatures, []string{"--keep-inputs"}},
 		{releaseWithoutRepeats, releaseFeatures, []string{"--keep-inputs"}},
+		{releaseWithoutThrottle, releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.commit, func(t *testing.T) {
 			t.Parallel()

@@ -4472,4 +4472,4 @@ function quotePattern([opening, closing]) {
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.17.0";
+export const VERSION = "0.18.0";
