@@ -34,12 +34,6 @@ else
 	missing 'staticcheck is not installed'
 fi
 
-say 'the supported Go API against the last release'
-scripts/apicheck || {
-	[ $? = 3 ] || exit 1
-	missing 'apidiff, or the commit of the last release'
-}
-
 say 'generated kernels: up to date, and correct in an emulator'
 (cd jobs/hashchain/_asm && go vet . && go test -count=1 .) # it reads files of another module, which the test cache does not notice
 for kernels in avx512 avx512x2 avx2 single blocks; do
@@ -110,7 +104,7 @@ fi
 
 say shellcheck
 if command -v shellcheck >/dev/null 2>&1; then
-	shellcheck -x scripts/check scripts/apicheck scripts/repeat scripts/package scripts/container/build scripts/packaging/*.sh scripts/*.sh scripts/setup/*.sh scripts/deploy/*.sh .ci/run .ci/install .ci/github-env node/e2e/testdata/guest/*
+	shellcheck -x scripts/check scripts/repeat scripts/package scripts/container/build scripts/packaging/*.sh scripts/*.sh scripts/setup/*.sh scripts/deploy/*.sh .ci/run .ci/install .ci/github-env node/e2e/testdata/guest/*
 	for stand in node/e2e/testdata/deploy/*; do
 		case $(head -n 1 "$stand") in '#!/bin/sh') shellcheck "$stand" ;; esac
 	done

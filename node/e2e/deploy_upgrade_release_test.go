@@ -26,8 +26,7 @@ import (
 	"workmanager/web/client"
 )
 
-// lastRelease is the commit of the last release, which scripts/apicheck names too. A test that relies
-// on what a release lacks has its own constant.
+// lastRelease is the commit of the last release. A test that relies on what a release lacks has its own constant.
 const lastRelease = "6db6954d"
 
 // releaseWithSchema9 is the last release with schema 9. Its databases must still open.

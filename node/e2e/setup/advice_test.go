@@ -71,7 +71,7 @@ func TestDeploy_scriptsIgnoreCDPATH(t *testing.T) {
 		wantRun(t, runCommand(t, cmd), 0, "usage: scripts/"+script)
 	}
 
-	for _, name := range []string{".ci/run", "scripts/apicheck", "scripts/check", "scripts/container/build", "scripts/package", "scripts/packaging/clients.sh", "scripts/repeat"} {
+	for _, name := range []string{".ci/run", "scripts/check", "scripts/container/build", "scripts/package", "scripts/packaging/clients.sh", "scripts/repeat"} {
 		script := harness.ReadText(t, "../../..", name)
 		firstCD := regexp.MustCompile(`\bcd "`).FindStringIndex(script)
 		if firstCD != nil && !strings.Contains(script[:firstCD[0]], "\nunset CDPATH") {
