@@ -160,7 +160,7 @@ func selfTestKernels(ks []*kernel) *kernelSelection {
 	return c
 }
 
-// calibrated is the latest choice of Calibrate, or nil before the first call.
+// calibrated is the choice of Calibrate, or nil before the first call.
 var calibrated atomic.Pointer[kernelSelection]
 
 // current returns the selection of kernels in effect: that of Calibrate, or else that of probe.
@@ -171,9 +171,15 @@ func current() *kernelSelection {
 	return probe()
 }
 
-// Calibrate measures every kernel that this machine can run, for about 5 ms each, and returns the kernels
-// with their rates. Executors created afterwards use the fastest. It is safe for concurrent use.
+// Calibrate returns the kernels with their rates. Executors created afterwards use the fastest. Only the first call
+// of a process measures, for about 5 ms a kernel. It is safe for concurrent use.
 func Calibrate() []Kernel {
+	calibrated.Store(measured())
+	return Kernels()
+}
+
+// measured times the kernels of probe once, and chooses among them by those times.
+var measured = sync.OnceValue(func() *kernelSelection {
 	c := probe()
 	step := stepTimes(c.usable)
 	n := &kernelSelection{list: slices.Clone(c.list), usable: c.usable, d: c.d.withCosts(c.usable, step)}
@@ -184,9 +190,8 @@ func Calibrate() []Kernel {
 			}
 		}
 	}
-	calibrated.Store(n)
-	return slices.Clone(n.list)
-}
+	return n
+})
 
 // dispatch selects a kernel for each number of active chains. It is read-only.
 type dispatch struct {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha512"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -231,6 +232,9 @@ func TestCalibrate(t *testing.T) {
 	}
 	if got := Kernels(); got[0].Rate == 0 {
 		t.Errorf("Kernels() = %+v, want the rates found", got)
+	}
+	if first, second := Kernels(), Calibrate(); !slices.Equal(first, second) {
+		t.Errorf("the second call returned %+v, want the rates of the first, %+v", second, first)
 	}
 	e := NewExecutor[byte](0)
 	for i := range byte(MaxLanes) {

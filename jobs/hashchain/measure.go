@@ -58,7 +58,7 @@ func Measure(ctx context.Context, repetitions int, names ...string) ([]Measureme
 			}
 			ks = append(ks, k)
 		}
-		d = newDispatch(ks)
+		d = newDispatch(ks).withCosts(ks, stepTimes(ks))
 	} else {
 		for _, k := range registry() {
 			if k.available() {

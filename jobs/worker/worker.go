@@ -48,9 +48,6 @@ type Config struct {
 	// CutoffTimeout ends Run, with ErrCutOff, when every call to the Source has
 	// failed for this long; 0 means never.
 	CutoffTimeout time.Duration
-	// Measure makes Run spend about 40 ms at the start to find the fastest kernels and the rate of a core, so
-	// that even the first call to the Source includes the rate.
-	Measure bool
 	// Nice gives the computing threads a lower priority than the rest of the
 	// process, if the system supports that.
 	Nice bool
@@ -242,32 +239,26 @@ func newWorker(cfg Config, src Source) *worker {
 	w.director, _ = src.(Director)
 	w.suspect, _ = src.(Suspect)
 
-	if cfg.Measure {
-		var rates []any
-		for _, k := range hashchain.Calibrate() {
-			if k.Rate > 0 {
-				rates = append(rates, slog.Int(k.Name, int(k.Rate)))
-			}
+	var rates []any
+	for _, k := range hashchain.Calibrate() {
+		if k.Wrong {
+			w.log.Error("kernel gave a wrong value and is switched off", "kernel", k.Name)
 		}
-		w.log.Info("measured the kernels", slog.Group("hashes_per_second", rates...))
+		if k.Rate > 0 {
+			rates = append(rates, slog.Int(k.Name, int(k.Rate)))
+		}
 	}
+	w.log.Info("measured the kernels", slog.Group("hashes_per_second", rates...))
 
 	for range cfg.Cores {
 		w.cores = append(w.cores, newCore(w))
 	}
 	w.kernel = hashchain.Choice(w.cores[0].lanes)
 
-	if cfg.Measure {
-		rate := measure(w.cores[0].lanes)
-		for _, c := range w.cores {
-			c.rate, c.meter.rate = rate, rate
-		}
-	}
-
-	for _, k := range hashchain.Kernels() {
-		if k.Wrong {
-			w.log.Error("kernel gave a wrong value and is switched off", "kernel", k.Name)
-		}
+	// Even the first call to the Source includes the rate.
+	rate := measure(w.cores[0].lanes)
+	for _, c := range w.cores {
+		c.rate, c.meter.rate = rate, rate
 	}
 
 	return w
@@ -287,21 +278,27 @@ func (w *worker) identity() jobs.Worker {
 	return who
 }
 
-// measureTime is how long a core's rate is measured before it has work.
-const measureTime = 20 * time.Millisecond
+// measureChunks is the work over which a core's rate is measured before it has jobs. It takes 10 to 20 ms.
+const measureChunks = 32
 
-// measure returns the rate of one core with all of its lanes full.
+// measure returns the rate of one core with all of its lanes full, or 0 if the clock has not advanced.
 func measure(lanes int) float64 {
 	e := hashchain.NewExecutor[int](lanes)
 	for i := range e.Lanes() {
 		e.Add(hashchain.Chain[int]{Tag: i, Iterations: jobs.MaxIterations})
 	}
+
 	var hashes uint64
 	begin := time.Now()
-	for time.Since(begin) < measureTime {
+	for range measureChunks {
 		hashes += e.Advance(hashchain.Chunk)
 	}
-	return float64(hashes) / time.Since(begin).Seconds()
+
+	took := time.Since(begin)
+	if took <= 0 {
+		return 0
+	}
+	return float64(hashes) / took.Seconds()
 }
 
 // recordCall records whether a call to the Source succeeded.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/hashchain"
 	"workmanager/jobs/jobstest/tier"
 )
 
@@ -272,13 +273,16 @@ func TestRun_says_what_it_computes_with(t *testing.T) {
 		cancel() // one call is enough
 		return nil
 	}
-	if err := Run(ctx, Config{Name: "w", Instance: "0a", Version: "devel", Cores: 2, Lanes: 4, Measure: true}, m); err != nil {
+	if err := Run(ctx, Config{Name: "w", Instance: "0a", Version: "devel", Cores: 2, Lanes: 4}, m); err != nil {
 		t.Fatal(err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if w := m.who; w.Name != "w" || w.Instance != "0a" || w.Version != "devel" || w.Cores != 2 || w.Lanes != 4 || w.Kernel == "" || w.Rate < 1e4 {
 		t.Errorf("says %+v at its first call", w)
+	}
+	if k := hashchain.Kernels()[0]; k.Rate == 0 {
+		t.Errorf("got the kernel %+v, want it calibrated", k)
 	}
 }
 

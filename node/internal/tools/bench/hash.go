@@ -69,6 +69,7 @@ type HashResult struct {
 
 // Hash measures the named hash kernels, or all available kernels if none is named.
 func Hash(ctx context.Context, repetitions int, kernels ...string) (results []HashResult, _ error) {
+	hashchain.Calibrate() // the executors use the kernels that a worker would
 	all, err := hashchain.Measure(ctx, repetitions, kernels...)
 	for _, m := range all {
 		results = append(results, HashResult{Name: m.Name, Kernel: m.Kernel, Lanes: m.Lanes, Iterations: m.Iterations, Nanoseconds: m.Median, Step: m.Median * float64(m.Chains),
