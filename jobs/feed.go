@@ -92,6 +92,9 @@ type Chunk struct {
 	// in this chunk or earlier, or came from the requester. It is valid only if HasRCov is set.
 	RCov    RSeq
 	HasRCov bool
+	// DefersScrub means that the purged rows are all from a bulk purge that has more to send. The reader need not
+	// erase their remains from its files until a chunk has a purged row without this flag.
+	DefersScrub bool
 	// Floor is the sender's retention floor, to be applied before the rows.
 	Floor time.Time
 }

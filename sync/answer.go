@@ -101,6 +101,7 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 		co.mon.count.resets.Add(1)
 	}
 	r.End.AckToken = co.out.ackToken
+	r.End.DefersScrub = co.out.waiters.defersScrub(c.Rows)
 	co.out.hasSentEnd = !c.More
 	co.mu.Unlock()
 

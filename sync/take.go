@@ -49,7 +49,7 @@ var errNotStored = errors.New("cannot store the rows")
 func chunkOf(req wire.Request, reply *wire.Reply) (jobs.Chunk, error) {
 	h, end := &reply.Hello, reply.End
 	c := jobs.Chunk{Peer: h.Node, From: req.Cursor, Boot: originTag(h.Identity), Reset: h.Reset, Rows: reply.Rows, More: end.More,
-		RCov: end.RCov, HasRCov: end.HasRCov, Floor: h.Floor}
+		RCov: end.RCov, HasRCov: end.HasRCov, DefersScrub: end.DefersScrub, Floor: h.Floor}
 	base := req.Cursor
 	if c.Reset {
 		base = jobs.Begin(h.Boot, h.LiveFrom, req.Cursor)

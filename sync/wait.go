@@ -17,6 +17,8 @@ type Wait struct {
 	pending int           // items not yet decided
 	done    chan struct{} // closed when pending reaches 0
 	reason  string        // why the unconfirmed rows count as local; "" while waiting
+
+	defersScrub bool // see DeferScrub
 }
 
 // waiter is one row of a write.
@@ -62,6 +64,36 @@ func (o *outbound) Expect(ids []jobs.ID) *Wait {
 		close(w.done)
 	}
 	return w
+}
+
+// DeferScrub lets the peer confirm the purges of w before it has erased their remains from its files. Call it before the
+// commit. The peer erases them before it confirms the next purge for which this was not called.
+func (o *outbound) DeferScrub(w *Wait) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	w.defersScrub = true
+}
+
+// defersScrub reports whether rows has purged rows, and each is awaited only by writes that have called DeferScrub.
+func (ws *waiters) defersScrub(rows []jobs.Row) bool {
+	hasPurged := false
+	for i := range rows {
+		if !rows[i].Job.Purged {
+			continue
+		}
+		hasPurged = true
+
+		it := ws.byID[rows[i].Job.ID]
+		if it == nil {
+			return false
+		}
+		for ; it != nil; it = it.next {
+			if !it.w.defersScrub {
+				return false
+			}
+		}
+	}
+	return hasPurged
 }
 
 // reason returns why writes do not wait; mu is held.

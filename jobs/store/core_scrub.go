@@ -24,9 +24,12 @@ const (
 	scrubPages = 128
 	wipePages  = 256
 
-	pagesSQL = `SELECT pgno, data FROM sqlite_dbpage WHERE pgno BETWEEN ? AND ?`
-	pageSQL  = `SELECT data FROM sqlite_dbpage WHERE pgno = ?`
-	wipeSQL  = `UPDATE sqlite_dbpage SET data = ? WHERE pgno = ?`
+	// pagesSQL names each page, because sqlite_dbpage answers a range by stepping through the whole file.
+	pagesSQL = `
+WITH RECURSIVE p(n) AS (SELECT ?1 UNION ALL SELECT n + 1 FROM p WHERE n < ?2)
+SELECT pgno, data FROM p CROSS JOIN sqlite_dbpage ON pgno = n`
+	pageSQL = `SELECT data FROM sqlite_dbpage WHERE pgno = ?`
+	wipeSQL = `UPDATE sqlite_dbpage SET data = ? WHERE pgno = ?`
 
 	markPurgeSQL  = `INSERT INTO meta (k, v) VALUES ('scrub', 1) ON CONFLICT (k) DO UPDATE SET v = 1`
 	clearPurgeSQL = `UPDATE meta SET v = 0 WHERE k = 'scrub'`
@@ -82,6 +85,7 @@ func (s *core) scrub() error {
 	})
 	if err == nil {
 		s.scrubbed = upto
+		s.opt.Log.Debug("erased purged jobs from unused space", "pages", pages)
 	}
 
 	return err
@@ -140,6 +144,17 @@ func unusedSpace(page []byte) []byte {
 	}
 	return page[from:to]
 }
+
+type deferScrubKey struct{}
+
+// DeferScrub returns a context whose purges skip the scan, so that one scan serves many commits. The caller must end
+// with a purge in another context. If it cannot, Tidy or the next start scans.
+func DeferScrub(ctx context.Context) context.Context {
+	return context.WithValue(ctx, deferScrubKey{}, true)
+}
+
+// IsScrubDeferred reports whether ctx comes from DeferScrub.
+func IsScrubDeferred(ctx context.Context) bool { return ctx.Value(deferScrubKey{}) != nil }
 
 // hasPurge reports whether one of the effects was a purge.
 func hasPurge(effects []Effect) bool {

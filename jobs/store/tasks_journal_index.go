@@ -79,7 +79,7 @@ func (s *TaskTable) UpdateIndex(ctx context.Context, u IndexUpdate) error {
 		}
 		return nil
 	})
-	if err == nil {
+	if err == nil && !IsScrubDeferred(ctx) {
 		s.tryScrub()
 	}
 	return err

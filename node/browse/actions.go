@@ -31,8 +31,9 @@ const (
 
 type action struct {
 	api.Action
-	owner      string
-	commitTime time.Duration // of the last commit; only applyPage uses it
+	owner       string
+	commitTime  time.Duration // of the last commit; only applyPage uses it
+	lastChanged jobs.ID       // zero until a job is changed
 
 	// Only for a reschedule: from selects the jobs by their reason for waiting, and runAt is their new start time.
 	from  jobs.Waiting
@@ -212,6 +213,21 @@ func (b *Browser) start(a *action, run func()) error {
 }
 
 func (b *Browser) apply(ctx context.Context, a *action, ids []jobs.ID, q jobs.ListQuery) error {
+	if a.Do != api.DoPurge {
+		return b.applyToAll(ctx, a, ids, q)
+	}
+
+	err := b.applyToAll(store.DeferScrub(ctx), a, ids, q)
+	if a.lastChanged == (jobs.ID{}) {
+		return err
+	}
+
+	// One ordinary purge makes each node scrub its database for all pages.
+	_, scrubErr := b.Queue.Cancel(ctx, []jobs.ID{a.lastChanged}, true, jobs.AckDefault)
+	return cmp.Or(err, scrubErr)
+}
+
+func (b *Browser) applyToAll(ctx context.Context, a *action, ids []jobs.ID, q jobs.ListQuery) error {
 	if q.Filter == nil {
 		return b.applyByID(ctx, a, ids)
 	}
@@ -281,7 +297,7 @@ func (a *action) skip(why error) {
 // applyPage changes jobs in small commits, so that other writes wait little. A job that is not yet cancelled may start,
 // so it does not rest, and it takes larger steps if commits are slow.
 func (b *Browser) applyPage(ctx context.Context, a *action, ids []jobs.ID) error {
-	if a.Do == api.DoPurge || len(ids) == 0 { // each commit of a purge scans the whole file
+	if a.Do == api.DoPurge || len(ids) == 0 { // the private node rewrites its journals for each commit of a purge
 		return b.applyOrHalve(ctx, a, ids)
 	}
 	for len(ids) > 0 {
@@ -337,6 +353,7 @@ func (b *Browser) applyCommit(ctx context.Context, a *action, ids []jobs.ID) (er
 		}
 		if o.Err == nil {
 			a.Changed++
+			a.lastChanged = o.Job.ID
 		} else {
 			a.skip(o.Err)
 		}

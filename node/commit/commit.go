@@ -33,6 +33,9 @@ func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, comm
 		c.Pair.Cancel(w)
 		return nil, ErrStopping
 	}
+	if store.IsScrubDeferred(ctx) {
+		c.Pair.DeferScrub(w)
+	}
 	out, err := commit()
 	if err != nil {
 		c.Pair.Cancel(w)

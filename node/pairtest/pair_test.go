@@ -3,6 +3,7 @@
 package pairtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -170,11 +171,12 @@ type virtualNode struct {
 	disk        *sizedDisk   // if not nil, replaces diskBytes and isShort
 	lastFreeze  atomic.Pointer[timeSpan]
 	fuse        fuse
-	isFull      atomic.Bool // the disk is just within its reserve
-	isShort     atomic.Bool // the disk is within half of its reserve
-	uplink      link        // to the peer
-	protocol    int         // announced from the next start; 0 means the newest
-	dsn         string      // more options for the store, from the next start
+	isFull      atomic.Bool  // the disk is just within its reserve
+	isShort     atomic.Bool  // the disk is within half of its reserve
+	uplink      link         // to the peer
+	protocol    int          // announced from the next start; 0 means the newest
+	dsn         string       // more options for the store, from the next start
+	log         *slog.Logger // if not nil, the log from the next start
 	startedAt   time.Time
 
 	mu        sync.Mutex               // guards the rest
@@ -209,7 +211,7 @@ func (n *virtualNode) isInSync() bool {
 // start starts the node on its data directory.
 func (n *virtualNode) start() {
 	n.p.logf("start %s", n)
-	log := slog.New(slog.DiscardHandler)
+	log := cmp.Or(n.log, slog.New(slog.DiscardHandler))
 	if os.Getenv("PAIR_LOG") != "" {
 		log = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("on", n.cfg.Name)
 	}

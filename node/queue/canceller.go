@@ -43,7 +43,9 @@ func (c *canceller) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack j
 		before[i] = j
 		j.Attempts = max(j.Attempts, attempts[i])
 		if purge {
-			return j.Purge(at())
+			// A repeated purge is committed and replicated again, since the first may have deferred its scrub.
+			j, _ = j.Purge(at())
+			return j, true
 		}
 		return j.Cancel(at())
 	}, nil)

@@ -514,9 +514,11 @@ const (
 	endMore
 	endRCov // End.RCov: how far the requester has the sender's results
 	endAckToken
+	endDefersScrub
 )
 
-var endNames = []string{endAt: "at", endSeenHead: "seen_head", endBackAt: "back_at", endMore: "more", endRCov: "rcov", endAckToken: "word"}
+var endNames = []string{endAt: "at", endSeenHead: "seen_head", endBackAt: "back_at", endMore: "more", endRCov: "rcov", endAckToken: "word",
+	endDefersScrub: "defers_scrub"}
 
 // AppendEnd appends the frame of e.
 func AppendEnd(b []byte, e *End) []byte {
@@ -530,6 +532,7 @@ func AppendEnd(b []byte, e *End) []byte {
 		b = endUint(b, uint64(e.RCov))
 	}
 	b = appendUint(b, endAckToken, e.AckToken)
+	b = appendFlag(b, endDefersScrub, e.DefersScrub)
 	return endFrame(b, start)
 }
 
@@ -551,6 +554,8 @@ func DecodeEnd(payload []byte) (End, error) {
 			e.HasRCov = true
 		case endAckToken:
 			e.AckToken, err = readNumber[uint64](val, math.MaxInt64)
+		case endDefersScrub:
+			e.DefersScrub, err = readFlag(val)
 		}
 		return err
 	})

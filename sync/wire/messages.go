@@ -138,6 +138,7 @@ type End struct {
 	RCov         jobs.RSeq // if HasRCov: the requester now has the sender's results up to this result number
 	HasRCov      bool
 	AckToken     uint64 // a request that returns this token was sent after this reply, and so has a current cursor
+	DefersScrub  bool   // see jobs.Chunk
 }
 
 // Reply is a complete response to a Request, without its heartbeats.

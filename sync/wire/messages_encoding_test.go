@@ -203,7 +203,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 		if got, _, err := decodeAny(oneFrame(t, AppendHeartbeat(nil, &beat))); err != nil || !reflect.DeepEqual(got, beat) {
 			t.Fatalf("heartbeat: got %+v, %v\nwant %+v", got, err, beat)
 		}
-		end := End{SeenHead: jobs.LSeq(num()), More: rng.IntN(2) == 0}
+		end := End{SeenHead: jobs.LSeq(num()), More: rng.IntN(2) == 0, DefersScrub: rng.IntN(2) == 0}
 		end.At, end.BackAt = jobs.LSeq(rng.Int64N(int64(end.SeenHead)+1)), jobs.LSeq(rng.Int64N(int64(end.SeenHead)+1))
 		if rng.IntN(2) == 0 {
 			end.HasRCov, end.RCov = true, jobs.RSeq(num())
