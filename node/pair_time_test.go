@@ -43,7 +43,8 @@ func TestClockJump_keepsBlobs(t *testing.T) {
 	t.Parallel()
 	const jump = 8 * 24 * time.Hour
 	synctest.Test(t, func(t *testing.T) {
-		d, ctx := newNodePair(t, false, nil), t.Context()
+		keepForADay := func(a, b *Config) { a.KeepOutputs, b.KeepOutputs = 24*time.Hour, 24*time.Hour } // also the inputs of failed jobs
+		d, ctx := newNodePair(t, false, keepForADay), t.Context()
 		completed, failed, late := d.leaseProgramJob(d.a), d.leaseProgramJob(d.a), d.leaseProgramJob(d.b)
 		jobstest.Must(d.a.tasks.Dispatcher.Report(ctx, []jobs.TaskReport{{Ticket: failed.Ticket, Error: "exit 1", Final: true}}))
 		if err := sendOutput(d.a, completed.Ticket); err != nil {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
@@ -21,6 +22,9 @@ import (
 // maxCacheTries is how often the fetch of a job's inputs may fail. The job is then dropped from uncachedJobs, until
 // CheckBlobs, the regular scan of all blobs, adds it again.
 const maxCacheTries = 3
+
+// oldCopyGrace is how long the copy of an old job's inputs is safe from a shortage, for the retry that has fetched it.
+const oldCopyGrace = 10 * time.Second
 
 // uncachedJobs is the set of failed jobs whose inputs must be fetched, safe for concurrent use.
 type uncachedJobs struct {
@@ -52,10 +56,13 @@ func (u *uncachedJobs) finish(id jobs.ID, err error) {
 	}
 }
 
-// isRetained reports whether the inputs of a failed job are still to be kept.
-func (s *Blobs) isRetained(j *jobs.Job) bool {
+// isRecent reports whether a job has failed within Options.KeepContents, so that its inputs are kept in any case.
+func (s *Blobs) isRecent(j *jobs.Job) bool {
 	return s.opt.Now().Before(j.DoneAt.Add(s.opt.KeepContents))
 }
+
+// isRetained reports whether the inputs of a failed job are still to be kept, at least while there is room.
+func (s *Blobs) isRetained(j *jobs.Job) bool { return s.isRecent(j) || s.opt.sparesInputs() }
 
 // scheduleInputFetch schedules a fetch of a failed job's inputs after the commit.
 func (w *refWriter) scheduleInputFetch(j *jobs.Job) {
@@ -64,7 +71,7 @@ func (w *refWriter) scheduleInputFetch(j *jobs.Job) {
 	}
 }
 
-// uncachedSQL selects the recently failed jobs whose inputs this node lacks, except those with Job.Missing set.
+// uncachedSQL selects the jobs that failed after a time, and whose inputs this node lacks, except those with Job.Missing set.
 const uncachedSQL = `
 SELECT j.id FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
 WHERE ` + inEndedIndex + ` AND j.rank = 1 /* failed */ AND j.mark = 0 /* none */ AND j.done_at > ? AND t.due IS NULL AND (t.input IS NOT NULL OR t.files IS NOT NULL)`
@@ -72,13 +79,19 @@ WHERE ` + inEndedIndex + ` AND j.rank = 1 /* failed */ AND j.mark = 0 /* none */
 // mayLackInputs reports whether the peer may have inputs that this node lacks.
 func (s *Blobs) mayLackInputs() bool { return s.Reading().Peer != "" && s.HasProgramJobs() }
 
-// findUncached schedules a fetch for each recently failed job whose inputs this node lacks.
+// findUncached schedules a fetch for each recently failed job whose inputs this node lacks. It includes older jobs only
+// after a start, which may have interrupted a copy. Otherwise it would keep fetching what a shortage has deleted.
 func (s *Blobs) findUncached(ctx context.Context) error {
 	if !s.mayLackInputs() {
 		s.uncached.isPartial.Store(false)
 		return nil
 	}
-	ids, err := sqlrows.Collect(ctx, s.query, uncachedSQL, scanID, micros(s.opt.Now().Add(-s.opt.KeepContents)))
+
+	since := micros(s.opt.Now().Add(-s.opt.KeepContents))
+	if s.uncached.isPartial.Load() && s.opt.sparesInputs() {
+		since = 0
+	}
+	ids, err := sqlrows.Collect(ctx, s.query, uncachedSQL, scanID, since)
 	s.uncached.add(ids...)
 	if err == nil {
 		s.uncached.isPartial.Store(false)
@@ -144,7 +157,11 @@ func (w *refWriter) keepInputs(r row, inputs []jobs.Upload, isCopy bool) error {
 			return err
 		}
 	}
+
 	t.Due = w.peer.keepUntil(w.opt.Now())
+	if isCopy && !w.blobs.isRecent(&r.job) {
+		t.Due = w.opt.Now().Add(oldCopyGrace)
+	}
 	return w.tasks.save(&t)
 }
 
@@ -153,6 +170,8 @@ func (s *Blobs) explainMissingInput(j *jobs.Job) string {
 	switch peer := s.Reading().Peer; {
 	case !s.isRetained(j):
 		return fmt.Sprintf("its input is no longer kept, %s after it failed (--keep-outputs)", s.opt.KeepContents)
+	case !s.isRecent(j):
+		return fmt.Sprintf("its input is no longer kept: %s after a failure (--keep-outputs), it is deleted if space is short", s.opt.KeepContents)
 	case peer != "":
 		return fmt.Sprintf("neither node %s nor node %s has an intact copy of its input", s.opt.Node, peer)
 	}

@@ -43,6 +43,7 @@ func scanKept(r scanner) (k keptRow, err error) {
 // outputBudget is an amount of bytes or inodes above which outputs are deleted early.
 type outputBudget struct {
 	name   string
+	owner  string // whose blobs count, or allOwners
 	limit  int64
 	used   func() int64
 	costOf func(keptRow) int64 // the most that deleting the row's blobs can free
@@ -85,17 +86,17 @@ func (s *Blobs) outputBudgets(u Usage) (budgets []outputBudget) {
 			}
 			return k.outputBytes + k.inputBytes
 		}
-		budgets = append(budgets, outputBudget{"share of client " + owner, m.Client(used()).DeleteEarly, used, ownBytes})
+		budgets = append(budgets, outputBudget{"share of client " + owner, owner, m.Client(used()).DeleteEarly, used, ownBytes})
 	}
 
 	p := s.Pressure()
 	inodes := func(k keptRow) int64 { return min(k.fileBytes(), 1) }
 	if p.Files.Stop[space.Output] > 0 {
-		budgets = append(budgets, outputBudget{"room for files", p.Files.DeleteEarly, s.files.Bytes, keptRow.fileBytes},
-			outputBudget{"inodes", p.Inodes.DeleteEarly, s.files.Count, inodes})
+		budgets = append(budgets, outputBudget{"room for files", allOwners, p.Files.DeleteEarly, s.files.Bytes, keptRow.fileBytes},
+			outputBudget{"inodes", allOwners, p.Inodes.DeleteEarly, s.files.Count, inodes})
 	}
 	rows := min(u.Used, u.Share) // they yield beyond their share
-	return append(budgets, outputBudget{"room for backups", m.BackupLimit(rows), s.files.Bytes, keptRow.fileBytes})
+	return append(budgets, outputBudget{"room for backups", allOwners, m.BackupLimit(rows), s.files.Bytes, keptRow.fileBytes})
 }
 
 func (k keptRow) fileBytes() int64 {

@@ -57,6 +57,8 @@ func TestPlans(t *testing.T) {
 		"owned_newest":    {ownedNewestSQL, "SEARCH jobs USING INDEX jobs_owner_pull (owner=? AND home=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
 		"owned_consume":   {ownedOldestSQL, "SEARCH jobs USING INDEX jobs_owner_pull (owner=? AND home=? AND done_at>?); CORRELATED SCALAR SUBQUERY 1; SEARCH d USING PRIMARY KEY (id=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
 
+		"spared inputs": {sparedSQL, "SEARCH tasks USING INDEX tasks_due (phase=? AND due=?)"},
+
 		"feed": {feedSQL, "SEARCH jobs USING INDEX jobs_feed (lseq>? AND lseq<?)"},
 
 		"briefs of the feed": {feedBriefsSQL, "SEARCH j USING INDEX jobs_feed (lseq>? AND lseq<?); SEARCH t USING INTEGER PRIMARY KEY (rowid=?); SEARCH a USING INTEGER PRIMARY KEY (rowid=?) LEFT-JOIN"},

@@ -145,7 +145,8 @@
 //	blobs_last_quarter.go      keeps one client's outputs from filling the disk
 //	blobs_pressure.go          how close the blobs are to their limits
 //	blobs_yield.go             deletes old outputs early to make room
-//	blobs_input_cache.go       keeps the inputs of failed jobs for a retry
+//	blobs_input_cache.go       copies the inputs of failed jobs from the peer, for a retry
+//	blobs_failed_inputs.go     keeps them as long as their jobs, unless space is short
 //	blobs_kept_inputs.go       keeps the small inputs of completed jobs
 //	blobs_verify.go            checks the stored blobs regularly
 //	blobs_lost.go              handles a blob that the disk has lost

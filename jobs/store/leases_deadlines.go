@@ -85,8 +85,8 @@ func (w *leaseWriter) expire(e *expiryPass, t *taskRow) error {
 	return err
 }
 
-// ExpireBlobs deletes the outputs, and the inputs of ended jobs, that are older than
-// Options.KeepContents at now, for at most maxBackgroundRows jobs. If there are none, it writes nothing.
+// ExpireBlobs deletes the blobs of ended jobs that are older than Options.KeepContents at now, for a bounded number
+// of jobs. If there are none, it writes nothing. The inputs of failed jobs may stay: see blobs_failed_inputs.go.
 func (s *Leases) ExpireBlobs(ctx context.Context, now time.Time) error {
 	rows, err := sqlrows.Collect(ctx, s.shortQuery, dueRowsSQL, sqlrows.Column[int64], int64(jobs.Over), micros(now), maxBackgroundRows)
 	if err != nil {
@@ -100,7 +100,10 @@ func (s *Leases) ExpireBlobs(ctx context.Context, now time.Time) error {
 		}
 		return len(rows), nil
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	return s.yieldInputs(ctx)
 }
 
 // SetPeerClock records the peer's time, for the expiry of the blobs of jobs that end from now on.
@@ -115,7 +118,7 @@ func (w *peerWriter) keepUntil(doneAt time.Time) time.Time {
 	return doneAt.Add(w.opt.KeepContents)
 }
 
-// expireBlobs deletes the blobs of row n, if they are due by now.
+// expireBlobs deletes or spares the blobs of row n, if they are due by now.
 func (w *jobWriter) expireBlobs(n int64, now time.Time) error {
 	t, found, err := w.tasks.get(n)
 	if !found || t.Phase != jobs.Over {
@@ -134,12 +137,21 @@ func (w *jobWriter) expireBlobs(n int64, now time.Time) error {
 		return err
 	}
 
-	if err := w.refs.dropAll(&t); err != nil {
+	hasFailed := t.output == nil && !t.InputKept // no other job without these has a deadline
+	if hasFailed && w.opt.sparesInputs() {
+		return w.spareInputs(&t)
+	}
+	return w.deleteBlobs(&t)
+}
+
+// deleteBlobs deletes this node's blobs of an ended job.
+func (w *jobWriter) deleteBlobs(t *taskRow) error {
+	if err := w.refs.dropAll(t); err != nil {
 		return err
 	}
 	t.Expired = t.output != nil
 	t.Due = time.Time{}
-	return w.tasks.save(&t)
+	return w.tasks.save(t)
 }
 
 // changeDue applies change to the tasks of a phase that are due by now, in at most maxBatches

@@ -41,8 +41,7 @@ type Options struct {
 	Now func() time.Time
 	// Limits bound open jobs and the file; the zero value is jobs.DefaultLimits.
 	Limits jobs.Limits
-	// KeepContents is how long outputs are kept, and the inputs of failed jobs; 0 is
-	// DefaultKeep.
+	// KeepContents is how long outputs are kept, and at least the inputs of failed jobs; 0 is DefaultKeep.
 	KeepContents time.Duration
 	// KeepInputs keeps a completed job's input of up to content.SmallBytes as long as its output.
 	KeepInputs bool

@@ -132,7 +132,7 @@ SELECT EXISTS (SELECT 1 FROM jobs AS j JOIN tasks AS t ON t.n = j.n
 
 // LacksRetryInputs reports whether a failed job's input or files are gone, and cannot be expected from the peer.
 func (s *Blobs) LacksRetryInputs(ctx context.Context, j *jobs.Job) (lacks bool, err error) {
-	if s.Reading().Peer != "" && s.isRetained(j) {
+	if s.Reading().Peer != "" && s.isRecent(j) {
 		return false, nil
 	}
 	err = s.lookup(ctx, lacksRetryInputsSQL, j.ID[:], int(asRetryInput)).Scan(&lacks)

@@ -52,6 +52,7 @@ func (s spaceFixture) drain(n int, start func() jobs.ID, end func(jobs.ID)) {
 	}
 	for _, node := range []*Store{s.Store, s.peer} {
 		s.replicate()
+		node.opt.KeepContents = time.Hour // so that the inputs of failed jobs expire too
 		jobstest.Check(s.t, node.Leases.ExpireBlobs(s.t.Context(), time.Now().Add(2*DefaultKeep)))
 	}
 }

@@ -34,6 +34,8 @@ type Config struct {
 	Commit *commit.Committer // over the same store
 	Queue  *queue.Queue
 	Tasks  TaskParts
+	// Retention is how long an ended job is kept.
+	Retention time.Duration
 	// CorePrice returns the fleet's price in dollars per core-hour, or 0 if unknown.
 	CorePrice func() float64
 }

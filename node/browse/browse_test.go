@@ -29,7 +29,7 @@ func newFixture(t testing.TB) *fixture {
 	client := func(name string) context.Context { return jobs.WithView(jobs.WithOwner(t.Context(), name), name) }
 	f := &fixture{t: t, alice: client("alice"), bob: client("bob"), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 	now := func() time.Time { return f.now }
-	n := taskstest.Open(t, t.TempDir(), store.Options{Now: now}, tasks.Config{})
+	n := taskstest.Open(t, t.TempDir(), store.Options{Now: now, KeepContents: 24 * time.Hour}, tasks.Config{})
 	t.Cleanup(func() { _ = n.Store.Close() })
 	f.tasks = n.Tasks
 	f.Browser = New(Config{

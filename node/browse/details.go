@@ -60,6 +60,9 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 	d.Input = b.describeBlob(ctx, v.ID, t.Name, t.Input, v.Rank == jobs.Open || inputExpires)
 	if inputExpires {
 		d.Input.KeptUntil = api.Instant(t.Due)
+		if v.Rank == jobs.Failed && b.Store.Blobs.KeepsInputsWithJob(t) {
+			d.Input.KeptUntil = api.Instant(v.Key().Add(b.Retention))
+		}
 	}
 
 	if v.Rank == jobs.Completed {

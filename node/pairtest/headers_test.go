@@ -106,6 +106,8 @@ func TestPrograms_headersLiveAsLongAsTheInput(t *testing.T) {
 		p.must(p.y.cancel(j))
 		p.requireHeaders(j, nil, p.nodes()...)
 	}, nil}, {"those of a failed job expire, also on a new disk", func(p *virtualPair) {
+		p.x.keepFor(24 * time.Hour)
+		p.y.keepFor(24 * time.Hour)
 		failed := p.x.failWithHeaders()
 		p.y.replaceDisk()
 		for _, j := range failed {

@@ -37,7 +37,7 @@ func NodeCommand(ui *term.Terminal, hangup *term.Hangup) *cli.Command {
 			&cli.StringFlag{Name: "binaries", Usage: "`DIR` with workmanager-linux-arm64 and -amd64, for instances whose architecture differs from this machine's"},
 			&cli.DurationFlag{Name: "retention", Usage: "keep finished jobs and their values for `DURATION`", Value: def.Retention},
 			&cli.DurationFlag{Name: "min-retention", Usage: "if space is short, delete the oldest finished jobs and outputs early, but keep each for `DURATION`", DefaultText: "never early"},
-			&cli.DurationFlag{Name: "keep-outputs", Usage: "keep the outputs of program jobs, and the inputs of failed jobs, for `DURATION`; a change applies only to jobs that end later", Value: def.KeepOutputs},
+			&cli.DurationFlag{Name: "keep-outputs", Usage: "keep the outputs of program jobs for `DURATION`, and below the default also the inputs of failed jobs; a change applies only to jobs that end later", Value: def.KeepOutputs},
 			&cli.BoolFlag{Name: "keep-inputs", Usage: "keep a completed job's input of up to 4 KiB as long as its output", DisableDefaultText: true},
 			&cli.StringFlag{Name: "gossip", Usage: "listen for gossip at `HOST:PORT`, on UDP and TCP", Value: defaultGossip, Category: term.GroupPair},
 			&cli.BoolFlag{Name: "gossip-muted", Usage: "for tests: mute gossip once the peer is found", Hidden: true, Category: term.GroupPair},

@@ -173,6 +173,10 @@ func applyAction(c *cli.Context, ui *term.Terminal, private PrivateNode, req api
 	if err == nil && a.Jobs == 0 && a.Runs == 0 {
 		printNoMatchHints(c, ui, private, cl, f)
 	}
+
+	if err == nil && req.Do == api.DoRetry && !dry && a.Jobs > 0 && a.Changed == 0 {
+		return &term.Failure{Exit: term.ExitFailed, Code: string(jobs.CodeNotFailed), Err: errors.New("no matching job could be retried")}
+	}
 	return err
 }
 

@@ -31,7 +31,8 @@ func retryCommand(ui *term.Terminal, private PrivateNode, formats []cli.Flag) *c
 			"them again.\n\n" +
 			"   workmanager job retry --failed\n" +
 			"   workmanager job retry --error 'workers lost'\n\n" +
-			"With a filter, retries all matching failed jobs and prints their number.",
+			"With a filter, retries all matching failed jobs and prints their number. It fails if\n" +
+			"jobs match and none can be retried.",
 		Flags:        slices.Concat([]cli.Flag{&cli.BoolFlag{Name: failedFlag, Usage: "select all failed jobs", Category: term.GroupFilter, DisableDefaultText: true}}, actionFlags(), formats),
 		BashComplete: completeIDs(ui, private),
 		Action: func(c *cli.Context) error {
