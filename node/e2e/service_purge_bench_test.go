@@ -22,7 +22,7 @@ func BenchmarkPurge(b *testing.B) {
 		singleJobs = 5
 	)
 
-	p := idlePair(b)
+	p := newPair(b, "--workers", "0")
 	purgeBulk := func() [2]float64 {
 		submitSized(b, p, "bulk", bulkJobs, 10)
 		return purgeCPU(b, p, "bulk")
@@ -70,7 +70,7 @@ func growDatabase(b *testing.B, p *pair, size int64) {
 	}
 }
 
-// purgeCPU purges the open jobs of a kind at node a, and returns the CPU seconds that each node has spent on that.
+// purgeCPU purges the queued jobs of a kind at node a, and returns the CPU seconds that each node has spent on that.
 func purgeCPU(b *testing.B, p *pair, kind string) (seconds [2]float64) {
 	p.inStep()
 	for i, n := range p.nodes() {
@@ -80,7 +80,7 @@ func purgeCPU(b *testing.B, p *pair, kind string) (seconds [2]float64) {
 
 	c := &client.Client{URLs: []string{p.a.URL("")}}
 	defer c.Close()
-	a, err := c.Act(b.Context(), api.ActionRequest{Do: api.DoPurge, Filter: &api.JobFilter{Kind: kind, State: "open"}}, nil)
+	a, err := c.Act(b.Context(), api.ActionRequest{Do: api.DoPurge, Filter: &api.JobFilter{Kind: kind, State: "queued"}}, nil)
 	if err != nil || a.Changed == 0 {
 		b.Fatalf("got %+v, %v, want the jobs purged", a, err)
 	}
