@@ -235,7 +235,7 @@ func TestHeartbeat_reportsPausesAndCancelledJobs(t *testing.T) {
 			if got, want := r.send(), (api.RunControl{Paused: kind != "other", CancelledJobs: 1}); got != want {
 				t.Errorf("with a pause of %q: got %+v, want %+v", kind, got, want)
 			}
-			jobstest.Must(r.client.Resume(t.Context(), ""))
+			jobstest.Must(r.client.Resume(t.Context(), kind))
 		}
 	})
 }

@@ -195,7 +195,10 @@ func TestDocs_pauseHoldsOnlyItsKindUntilResumed(t *testing.T) {
 	n.Take("mail", "")
 	n.wantPaused("payout")
 
-	n.shell("workmanager queue resume")
+	n.shell("workmanager queue pause && workmanager queue resume")
+	n.wantPaused("payout")
+
+	n.shell("workmanager queue resume --kind payout")
 	n.Take("payout", "")
 }
 

@@ -282,6 +282,13 @@ func TestDashboard_screens(t *testing.T) {
 	m.do(chromedp.Click("dialog[open] .danger"))
 	m.says("#kinds", "paused")
 	m.checkPage(t, "kinds")
+	m.open("#/")
+	m.click("Pause the queue")
+	m.do(chromedp.Click("dialog[open] .danger"))
+	m.says("#forecast", "Resume the queue")
+	m.click("Resume the queue")
+	m.says("#notice", "Still paused: ocr.")
+	m.open("#/kinds")
 	m.press("Resume ocr")
 
 	// A selection that grows during confirmation is rejected.

@@ -30,10 +30,18 @@ func (r *Reader) addPauses(ctx context.Context, st *api.Status) error {
 		if p != nil && f.State != api.ForecastSplit { // an unreachable peer takes precedence
 			f.State, f.Text, f.LeftSeconds, f.DoneAt = api.ForecastStalled, "Paused"+pauseDetails(p), 0, nil
 			f.Paused = true
-			f.Reason = "Running jobs continue and new jobs are accepted. Resume with 'workmanager queue resume'."
+			f.Reason = "Running jobs continue and new jobs are accepted. Resume with '" + resumeCommand(p) + "'."
 		}
 	}
 	return nil
+}
+
+// resumeCommand returns the command that ends a pause.
+func resumeCommand(p *jobs.Pause) string {
+	if p.Kind == "" {
+		return "workmanager queue resume"
+	}
+	return "workmanager queue resume --kind " + p.Kind
 }
 
 // pausesOf returns the pauses of a status. Only the Kind field of each is set.

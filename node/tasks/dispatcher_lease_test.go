@@ -112,8 +112,13 @@ func TestSetPause_stopsLeasesOfOneKind(t *testing.T) {
 	if l, err := f.Lease(ctx, jobs.LeaseQuery{Kind: "other"}); l == nil {
 		t.Errorf("a job of another kind was not leased: %v", err)
 	}
-	if left, err := f.SetPause(ctx, jobs.Pause{}, false); len(left) > 0 || err != nil || f.ask("w", time.Hour) == nil {
-		t.Errorf("after resuming all kinds: %v, %v", left, err)
+
+	jobstest.Must(f.SetPause(ctx, jobs.Pause{ID: jobs.ID{10}}, true))
+	if left, err := f.SetPause(ctx, jobs.Pause{}, false); len(left) != 1 || left[0].Kind != "k" || f.ask("w", time.Hour) != nil {
+		t.Errorf("after resuming the queue: got %v and error %v, want k still paused", left, err)
+	}
+	if left, err := f.SetPause(ctx, jobs.Pause{Kind: "k"}, false); len(left) > 0 || err != nil || f.ask("w", time.Hour) == nil {
+		t.Errorf("after resuming k: got %v and error %v, want nothing paused", left, err)
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-// SetPause stops or resumes the leasing of p.Kind, or of all jobs if p.Kind is empty. It returns the active
-// pauses, and is idempotent.
+// SetPause stops or resumes the leasing of p.Kind, or of the whole queue if p.Kind is empty. Each of these pauses ends
+// only by its own resume. SetPause returns the active pauses, and is idempotent.
 func (r *Registrar) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.Pauses, error) {
 	if err := r.commit.Pair.Behind(); err != nil && !on { // the peer may have pauses that this node cannot withdraw
 		return nil, err
@@ -18,7 +18,7 @@ func (r *Registrar) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.P
 	all, err := r.registry.Pauses(ctx)
 	var superseded []jobs.ID
 	for _, old := range all {
-		if old.Kind == p.Kind || !on && p.Kind == "" {
+		if old.Kind == p.Kind {
 			superseded = append(superseded, old.ID)
 		}
 	}

@@ -121,11 +121,17 @@ export function confirmRunNow(ids, then) {
 
 export const pauseOf = (kind) => state.status?.pauses?.find((p) => p.kind === kind);
 
+/** Names the pauses that remain after a resume. */
+function notifyRemaining({ pauses }) {
+  const names = (pauses ?? []).map((p) => p.kind ?? "the queue");
+  notify(names.length ? `Still paused: ${names.join(", ")}.` : "", "warn");
+}
+
 /** The operator's pause or resume button, for a kind or for the whole queue. */
 export function Pause({ kind, large }) {
   const paused = pauseOf(kind), verb = paused ? "Resume" : "Pause", label = verb + " " + (kind ?? "the queue");
-  const run = (reason) => call("POST", "v1/queue", { pause: !paused, kind, reason }).then(refresh);
-  const onClick = () => paused ? run().catch(notifyError)
+  const run = (reason) => call("POST", "v1/queue", { pause: !paused, kind, reason }).finally(refresh);
+  const onClick = () => paused ? run().then(notifyRemaining).catch(notifyError)
     : showDialog({ title: label + "?", text: "No job is started until you resume. Running jobs continue and new jobs are accepted.", field: isPrivate() ? "Reason" : "Reason (shown to clients)", yes: verb, run });
   return state.you.role === "operator" && html`<button class=${(kind && !large ? "small" : "") + (paused ? " primary" : "")} aria-label=${label} onClick=${onClick}>${kind ? verb : label}</button>`;
 }

@@ -27,7 +27,7 @@ func QueueCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 				Flags:       flags(&cli.StringFlag{Name: "reason", Usage: "record `TEXT` as the reason"}),
 				Action:      clientAction(ui, private, pauseOrResume),
 			},
-			{Name: "resume", Usage: "resume leasing jobs for all kinds, or for one kind", Flags: flags(), Action: clientAction(ui, private, pauseOrResume)},
+			{Name: "resume", Usage: "end the pause of the whole queue or of one kind, and list the pauses that remain", Flags: flags(), Action: clientAction(ui, private, pauseOrResume)},
 			limitCommand(ui, private),
 		},
 	}
@@ -55,7 +55,11 @@ func pauseOrResume(c *cli.Context, ui *term.Terminal, private PrivateNode) error
 	case len(l.Pauses) == 0:
 		fmt.Fprintln(ui.Stdout, "Nothing is paused.")
 	}
+
 	printPauses(ui.Stdout, l.Pauses)
+	if c.Command.Name == "resume" && f.Kind == "" && len(l.Pauses) > 0 {
+		ui.Say("hint: a kind stays paused until it is resumed by name: workmanager queue resume --kind %s%s", l.Pauses[0].Kind, term.NodeArg(c))
+	}
 	return nil
 }
 

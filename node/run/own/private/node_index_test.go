@@ -320,6 +320,9 @@ func TestIndex_pauseReachesRuns(t *testing.T) {
 	want(true, true)
 	_, err = x.Resume(t.Context(), "")
 	jobstest.Check(t, err)
+	want(true, false)
+	_, err = x.Resume(t.Context(), "cat")
+	jobstest.Check(t, err)
 	want(false, false)
 }
 
