@@ -173,11 +173,13 @@ func (sel *selection) groupNameAndTimes() string {
 // hasName is a condition that lets SQLite use the partial indexes on names, which omit the jobs without a name.
 const hasName = "t.name <> ''"
 
+// nameIs returns the condition that task t has the filter's Name. The column and its indexes ignore case, so the first
+// comparison finds the candidates, and the second compares their bytes.
 func (sel *selection) nameIs() string {
 	if sel.Name == "" {
 		return ""
 	}
-	return " AND " + hasName + sel.equal("t.name", toValidUTF8(sel.Name))
+	return fmt.Sprintf(" AND "+hasName+" AND t.name = %[1]s AND CAST(t.name AS BLOB) = CAST(%[1]s AS BLOB)", sel.arg(toValidUTF8(sel.Name)))
 }
 
 // namePrefix returns the condition that the name of task t starts with the filter's Search.

@@ -120,7 +120,7 @@ func findJobByShortID(c *cli.Context, cl *client.Client, digits string, rule arg
 	return jobs.ID{}, term.Usagef("the short ID %s is ambiguous; give one of %s", digits, strings.Join(ids, ", "))
 }
 
-// findJobByName returns the newest job with the given name, preferring a case-sensitive match, and the number of such jobs.
+// findJobByName returns the newest job with the given name, and the number of such jobs.
 // An unknown name may be a mistyped ID, so it is a usage error.
 func findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, int64, error) {
 	name = display.ClipName(name)
@@ -139,6 +139,7 @@ func findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, int
 		return jobs.ID{}, 0, term.Usagef("%q is not a job ID, and %w; 'workmanager job ls --search TEXT' searches by prefix%s", jobs.Clip(name), errUnknownName, reasonSuffix(l.Apart))
 	}
 
+	// A node of 0.17.0 also lists the names that differ in case.
 	n := totals.Of("")
 	if exact := slices.DeleteFunc(slices.Clone(l.Jobs), func(v jobs.View) bool { return v.Task == nil || v.Task.Name != name }); len(exact) > 0 {
 		n, l.Jobs = n-int64(len(l.Jobs)-len(exact)), exact
