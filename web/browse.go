@@ -84,16 +84,7 @@ func (p *params) filter() api.JobFilter {
 	for name, to := range in.Params() {
 		*to, _ = p.get(name)
 	}
-	if _, isGiven := p.get("group"); isGiven && in.Group == "" {
-		p.problems.add(errEmptyGroup("query"))
-	}
 	return in
-}
-
-// errEmptyGroup rejects an empty group filter, so that an unset variable cannot select every group. The other
-// filters ignore an empty value, for compatibility with earlier releases.
-func errEmptyGroup(where string) error {
-	return jobs.Invalid(where, "group", "value_error.missing", "is empty; give the key of a group, or omit the filter")
 }
 
 // stateOf returns the state of the jobs that a filter selects.
@@ -135,24 +126,11 @@ type groupRequest struct {
 
 func (q *groupRequest) read(p *params) error {
 	in := p.filter()
-	in.State = ""
-	if in.Group != "" {
-		p.problems.add(jobs.Invalid("query", "group", "value_error.extra", "supported only by GET /v1/jobs and GET /v1/failures"))
-	}
-	return q.readFilter(p, &in, listOnlyParams)
-}
-
-// readFilter converts in and reads the limit. It refuses the filters that are named in unsupported.
-func (q *groupRequest) readFilter(p *params, in *api.JobFilter, unsupported []string) error {
-	var err error
-	q.filter, err = filterOf("query", in)
+	f, err := filterOf("query", &in)
 	p.problems.add(err)
+
+	q.filter = f
 	q.limit = p.number("limit", defaultGroups, 1, maxGroups)
-	for _, name := range unsupported {
-		if *in.Params()[name] != "" {
-			p.problems.add(jobs.Invalid("query", name, "value_error.extra", "supported only by GET /v1/jobs; filter groups by kind, run, label, owner, error or error_key"))
-		}
-	}
 	return nil
 }
 
@@ -190,43 +168,32 @@ func withKindRights(keeper auth.Keeper, h handler) handler {
 // actionBody is the body of POST /v1/jobs/actions.
 type actionBody api.ActionRequest
 
-// checkJSON implements jsonChecker. It rejects a group filter that is "" or null, and an empty time.
+// checkJSON implements jsonChecker. It rejects an empty time, and a member of the filter that is empty or null.
 func (b *actionBody) checkJSON(text []byte) error {
 	if b.Do == api.DoReschedule {
 		if err := checkStartNotEmpty(text); err != nil {
 			return err
 		}
 	}
-	if b.Filter == nil || b.Filter.Group != "" {
+	if b.Filter == nil {
 		return nil
 	}
-	var given struct {
-		Filter struct{ Group json.RawMessage }
-	}
+
+	var given struct{ Filter map[string]json.RawMessage }
 	if err := json.Unmarshal(text, &given); err != nil {
 		return translateJSONError(err, b)
 	}
-	if given.Filter.Group != nil {
-		return errEmptyGroup("body")
-	}
-	return nil
-}
 
-// warning implements jsonWarner. It names the filters that are given but not applied, because they are empty or null.
-func (b *actionBody) warning(text []byte) string {
-	var given struct{ Filter map[string]json.RawMessage }
-	if b.Filter == nil || json.Unmarshal(text, &given) != nil {
-		return ""
-	}
-
+	var wrong problems
 	applied := b.Filter.Names()
-	empty := slices.DeleteFunc(slices.Sorted(maps.Keys(given.Filter)), func(name string) bool {
-		return slices.Contains(applied, strings.ToLower(name))
-	})
-	if len(empty) == 0 {
-		return ""
+	for _, member := range slices.Sorted(maps.Keys(given.Filter)) {
+		name := strings.ToLower(member) // the decoder ignores case too
+		hasEmptyItem := name == "error_key" && slices.Contains(b.Filter.ErrorKeys, "")
+		if hasEmptyItem || !slices.Contains(applied, name) {
+			wrong.add(errEmptyFilter("body", name))
+		}
 	}
-	return "ignored in the filter: " + headerList(empty) + "; an empty or null field does not limit the selection"
+	return wrong.err()
 }
 
 // bulkAction serves POST /v1/jobs/actions.
@@ -235,6 +202,11 @@ func (s *browseServer) bulkAction(ctx context.Context, body actionBody) (a api.A
 	if (req.Filter == nil) == (len(req.IDs) == 0) {
 		return a, jobs.Invalid("body", "ids", "value_error.missing", "give either ids or a filter; the filter {} matches all jobs")
 	}
+	selectsAll := req.Filter != nil && len(req.Filter.Names()) == 0
+	if selectsAll && req.Do == api.DoPurge && req.Expect == nil && !req.DryRun {
+		return a, errMissing("body", "expect", "the filter is empty, so this would purge all jobs; to confirm, give their number, which dry_run returns")
+	}
+
 	ids := make([]jobs.ID, len(req.IDs))
 	for i, id := range req.IDs {
 		if ids[i], err = jobs.ParseID(id); err != nil {

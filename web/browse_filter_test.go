@@ -3,10 +3,10 @@ package web_test
 import (
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
+	"workmanager/jobs"
 	"workmanager/web/api"
 )
 
@@ -30,51 +30,74 @@ func TestFilter_invalidValueIsRefusedWithItsCause(t *testing.T) {
 	}
 }
 
-func TestFilter_emptyValueOfAnOlderFilterIsIgnored(t *testing.T) {
-	s := startNode(t)
-	s.mustDo("GET /v1/jobs?kind=&label=&state=&since=", "")
-	s.mustDo("POST /v1/jobs/actions", `{"do":"cancel","filter":{"kind":"","label":""}}`, "Content-Type: application/json")
+// actOn sends a bulk action. s must not validate its requests, since openapi.yaml excludes null.
+func (s *service) actOn(body string) answer {
+	return s.do("POST", "/v1/jobs/actions", strings.NewReader(body), "Content-Type: application/json")
 }
 
-func TestAction_warnsOfEmptyFilterFields(t *testing.T) {
-	s := startNode(t)
-	check := func(do, fields, want string) {
-		t.Helper()
-		body := fmt.Sprintf(`{"do":%q,"filter":{%s}}`, do, fields)
-		r := newRequest(t.Context(), t, "POST", s.URL+"/v1/jobs/actions", strings.NewReader(body))
-		r.Header.Set("Content-Type", "application/json")
-		r.RemoteAddr = "127.0.0.1:1"
-		w := httptest.NewRecorder()
-		s.node.Handler().ServeHTTP(w, r) // s.do allows only what openapi.yaml describes, which excludes null
-		if w.Code != http.StatusOK {
-			t.Fatalf("%s: %d %s", body, w.Code, w.Body)
-		}
+func TestAction_refusesEveryEmptyFilter(t *testing.T) {
+	s := startBare(t, func(h http.Handler) http.Handler { return h })
+	job := s.submitted(t, "k", "")
 
-		got, _, _ := strings.Cut(w.Header().Get(api.HeaderWarning), ";")
-		if strings.TrimPrefix(got, "ignored in the filter: ") != want {
-			t.Errorf("%s: the warning is %q, want one that names %q", body, got, want)
-		}
-	}
-
-	emptyValues := map[string]string{"error_key": "[]"}
+	members := []string{`"error_key":[]`, `"error_key":[""]`, `"error_key":["a",null]`, `"error_key":null`, `"Label":null`}
 	for name := range new(api.JobFilter).Params() {
-		emptyValues[name] = `""`
+		members = append(members, fmt.Sprintf(`%q:""`, name), fmt.Sprintf(`%q:null`, name))
 	}
-	delete(emptyValues, "group") // refused
 
-	for _, do := range []string{"retry", "cancel", "purge", "reschedule"} {
-		for name, empty := range emptyValues {
-			for _, value := range []string{empty, "null"} {
-				if name != "state" {
-					check(do, fmt.Sprintf(`"state":"retrying",%q:%s`, name, value), name)
-				} else if do != "reschedule" { // which needs a state
-					check(do, `"state":`+value, name)
+	for _, do := range []string{api.DoRetry, api.DoCancel, api.DoPurge, api.DoReschedule} {
+		for _, member := range members {
+			other := `"kind":"k",`
+			if strings.Contains(member, "kind") {
+				other = `"state":"queued",`
+			}
+			for _, filter := range []string{member, other + member} {
+				body := fmt.Sprintf(`{"do":%q,"expect":9,"filter":{%s}}`, do, filter)
+				if a := s.actOn(body); a.status != http.StatusUnprocessableEntity || !strings.Contains(a.body, "is empty") {
+					t.Errorf("%s: %d %s, want 422 for an empty filter", body, a.status, a.body)
 				}
 			}
 		}
 	}
 
-	check("purge", `"kind":"","Label":null`, "Label, kind")
-	check("purge", `"Label":"a","error_key":["b"]`, "")
-	check("purge", "", "")
+	if a := s.mustDo("GET "+job, ""); !strings.Contains(a.body, `"state":"queued"`) {
+		t.Errorf("after the refused actions: %s, want a queued job", a.body)
+	}
+}
+
+func TestAction_purgeOfAllJobsNeedsExpect(t *testing.T) {
+	s := startBare(t, func(h http.Handler) http.Handler { return h })
+	id := strings.TrimPrefix(s.submitted(t, "k", ""), "/v1/jobs/")
+
+	s.actOn(`{"do":"purge","filter":{}}`).refused(t, http.StatusUnprocessableEntity, jobs.CodeInvalid, "expect")
+	s.actOn(`{"do":"purge","filter":{},"expect":null}`).refused(t, http.StatusUnprocessableEntity, jobs.CodeInvalid, "expect")
+
+	for _, body := range []string{
+		`{"do":"purge","filter":{},"dry_run":true}`,
+		`{"do":"purge","filter":{"kind":"k"},"ids":null,"expect":null,"dry_run":true}`,
+		`{"do":"cancel","filter":null,"ids":["` + id + `"],"dry_run":null}`,
+		`{"do":"purge","filter":{},"expect":1}`,
+	} {
+		if a := s.actOn(body); a.status != http.StatusOK || !strings.Contains(a.body, `"jobs":1`) {
+			t.Errorf("%s: %d %s, want one job selected", body, a.status, a.body)
+		}
+	}
+}
+
+func TestFilter_onlyNameIsCaseSensitive(t *testing.T) {
+	s := startNode(t)
+	for _, name := range []string{"aB3x", "Ab3X"} {
+		s.mustDo("POST /v1/kinds/k/jobs?retries=0&name="+name, name)
+		s.mustDo("DELETE /v1/leases/"+s.mustDo("POST /v1/work/k", "").header.Get(api.HeaderLease)+"?reason=Boom", "")
+	}
+
+	for query, want := range map[string]int{"name=aB3x": 1, "kind=k&name=Ab3X": 1, "name=ab3x": 0, "q=AB3": 2, "error=bOOM": 2} {
+		list := decodeAnswer[api.JobList](t, s.mustDo("GET /v1/jobs?"+query, ""))
+		if len(list.Jobs) != want || list.Totals.Failed != int64(want) {
+			t.Errorf("%s: got %d jobs and the totals %+v, want %d", query, len(list.Jobs), list.Totals, want)
+		}
+	}
+
+	if a := s.actOn(`{"do":"retry","filter":{"name":"aB3x"}}`); !strings.Contains(a.body, `"jobs":1`) {
+		t.Errorf("retry by name: %s, want one job selected", a.body)
+	}
 }

@@ -15,7 +15,7 @@ type rescheduleRequest struct {
 
 func (q *rescheduleRequest) read(p *params) error {
 	var sub submission
-	p.readStrictOptions(&sub) // the route allows only delay and run_at
+	p.readCombinedOptions(&sub) // the route allows only delay and run_at
 	q.at = sub.RunAt
 	if p.hasBody() { // ignoring a time in the body would run the job now
 		p.problems.add(jobs.Invalid("body", "body", "value_error.extra", "not allowed; give delay or run_at in the query; example: /reschedule?delay=10m"))

@@ -104,7 +104,7 @@ func TestRights_onJobsAndLeases(t *testing.T) {
 							body = `{"lease":"` + ticket + `","output":"eA=="}`
 						}
 						at := strings.NewReplacer("{id}", id, "{ticket}", ticket, "{sha512}", valueOf(file)).Replace(path)
-						if !strings.HasSuffix(path, "/reschedule") { // whose query is strict
+						if lenientRoutes.MatchString(pattern) {
 							at += "?details=true&lease=1h"
 						}
 						status, head, text := o.ask(who, method, at, body)

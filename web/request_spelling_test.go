@@ -36,7 +36,6 @@ func TestSubmit_warnsOfMisreadBody(t *testing.T) {
 		{urlencoded, envelope, envelope, "Content-Type: application/json"},
 		{"text/plain", "{\n \"iterations\": 1,\n \"data\": \"aGk=\"\n}", "", "Content-Type: application/json"},
 		{urlencoded, "x=1&data=2", "x=1&data=2", "data as the first field"},
-		{urlencoded, "priority=3&data=hi", "hi", "ignored in the body: priority"},
 		{"application/json", envelope, "hi", ""},
 		{"application/octet-stream", envelope, envelope, ""},
 		{urlencoded, `{"data":"not base64!"}`, "", ""},

@@ -171,8 +171,16 @@ func TestOwners(t *testing.T) {
 	const unknown = "0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"
 	// same tells that an ID of another's job answers as one that is none.
 	same := func(t *testing.T, method, path string) {
+		queries := []string{""}
+		switch method + " " + path {
+		case "GET /v1/jobs/{id}":
+			queries = append(queries, "?wait=1ms", "?wait=replicated")
+		case "DELETE /v1/jobs/{id}":
+			queries = append(queries, "?purge=true")
+		}
+
 		for _, id := range []string{done, leased, queued, ops} {
-			for _, query := range []string{"", "?wait=1ms", "?wait=replicated", "?purge=true"} {
+			for _, query := range queries {
 				began := time.Now()
 				status, body := o.do("bob", method, strings.Replace(path, "{id}", id, 1)+query, "")
 				none, nothing := o.do("bob", method, strings.Replace(path, "{id}", unknown, 1)+query, "")
@@ -242,7 +250,7 @@ func TestOwners(t *testing.T) {
 			for _, state := range append([]jobs.State{""}, jobs.States...) {
 				all := ""
 				for after := ""; ; {
-					status, body := o.do("bob", method, path+"?limit=2&state="+string(state)+"&after="+after, "")
+					status, body := o.do("bob", method, path+strings.Replace("?limit=2&state="+string(state)+"&after="+after, "state=&", "", 1), "")
 					var page api.JobList
 					if err := json.Unmarshal([]byte(clean(t, status, body)), &page); err != nil {
 						t.Fatal(err)

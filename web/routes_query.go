@@ -11,19 +11,23 @@ import (
 
 // Queries that several routes share.
 var (
-	programQuery = lenient(sortAsReleased(append(optionParams(inQuery, programJob), "ack"), "name", "arg", "priority", "retries", "timeout", "cores", "memory", "arch", "ack")...)
-	enqueueQuery = lenient("kind", "iterations", "checkpoints").with(programQuery.names...)
-	submitQuery  = enqueueQuery.with("lease", "worker")
-	kindQuery    = strict(programQuery.names...).with(optionParams(inStrictQuery, programJob)...)
+	kindQuery    = strict(sortAsReleased(append(optionParams(inQuery, programJob), "ack"), "name", "arg", "priority", "retries", "timeout", "cores", "memory", "arch", "ack")...)
 	workQuery    = lenient("lease", "worker", "wait", "jobs", "enforce_timeout", "cores", "memory", "arch", "unconfined", "as")
-	listQuery    = lenient(filterParams()...).with("limit", "order", "sort", "after", idSuffixParam, "first")
-	summaryQuery = lenient(filterParams(append([]string{"state", "group"}, listOnlyParams...)...)...).with("limit")
-	feedParams   = []string{"kind", "after", "limit", "wait"}
+	listQuery    = filtered(filterParams()...).with("limit", "order", "sort", "after", idSuffixParam, "first")
+	failureQuery = filtered(filterParams("name", "q")...).with("limit")
+	summaryQuery = filtered(filterParams("name", "q", "since", "state", "group")...).with("limit")
+	feedQuery    = filtered("kind").with("after", "limit", "wait")
 )
 
-// listOnlyParams are filters of GET /v1/jobs that /v1/runs, /v1/failures and /v1/kinds refuse, since those routes
-// return counts.
-var listOnlyParams = []string{"name", "q", "since"}
+// These queries are lenient only for a hash job. The handler calls check once it knows that the job has a kind, which
+// may be in the body.
+var (
+	enqueueQuery = lenient("kind", "iterations", "checkpoints").with(kindQuery.names...)
+	submitQuery  = enqueueQuery.with("lease", "worker")
+)
+
+// cacheBuster is the parameter that libraries such as jQuery add to a URL to bypass caches. Every route accepts it.
+const cacheBuster = "_"
 
 // listParams are the parameters that take a list: they may be repeated with different values.
 var listParams = []string{"arg", "error_key", "job"}
@@ -31,14 +35,20 @@ var listParams = []string{"arg", "error_key", "job"}
 // queryRule lists the query parameters of a route.
 type queryRule struct {
 	names []string
+	// filters are the names whose value must not be empty, so that an unset variable cannot select every job.
+	filters []string
 	// isStrict makes the route reject unknown parameters, and contradictory values of a repeated one. If it is
-	// false, unknown parameters only add a warning to the response, because released routes have always accepted them.
-	// See checkGuards for the exception.
+	// false, unknown parameters only add a warning to the response. See checkGuards for the exception.
 	isStrict bool
 }
 
 func lenient(names ...string) queryRule { return queryRule{names: names} }
 func strict(names ...string) queryRule  { return queryRule{names: names, isStrict: true} }
+
+// filtered returns the strict rule of a list with the given filters.
+func filtered(filters ...string) queryRule {
+	return queryRule{names: filters, filters: filters, isStrict: true}
+}
 
 // with returns the rule extended by more parameters.
 func (q queryRule) with(names ...string) queryRule {
@@ -78,11 +88,13 @@ func (q queryRule) checkGuards(query string) error {
 		name, value, _ := strings.Cut(pair, "=")
 		name = unescape(name)
 		if isGuard(name, unescape(value)) && !slices.Contains(q.names, name) {
-			return jobs.Invalid("query", name, "value_error.extra", "no such parameter, so nothing was changed; dry_run and expect go in the body of POST /v1/jobs/actions")
+			return jobs.Invalid("query", name, "value_error.extra", "no such parameter, so nothing was changed; %s", guardHint)
 		}
 	}
 	return nil
 }
+
+const guardHint = "dry_run and expect go in the body of POST /v1/jobs/actions"
 
 func isGuard(name, value string) bool {
 	switch strings.ToLower(name) {
@@ -109,7 +121,8 @@ func (q queryRule) unknownParams(query string) (names []string) {
 		pair, query, _ = strings.Cut(query, "&")
 		name, _, _ := strings.Cut(pair, "=")
 		name = unescape(name)
-		if pair != "" && !slices.Contains(q.names, name) && !slices.Contains(names, name) {
+		isKnown := name == cacheBuster || slices.Contains(q.names, name)
+		if pair != "" && !isKnown && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
@@ -121,39 +134,40 @@ func (q queryRule) hintFor(unknown []string) string {
 	// A route submits jobs if it has the parameter ack, and also name or lease.
 	describesJob := slices.Contains(q.names, "name") || slices.Contains(q.names, "lease")
 	isSubmission := describesJob && slices.Contains(q.names, "ack")
-	// hasSchedule is about delays and start times, not cron schedules.
-	hasSchedule := slices.ContainsFunc(unknown, func(name string) bool { return slices.Contains(timeOptions, name) })
-	hasGroup := slices.ContainsFunc(unknown, func(name string) bool { return slices.Contains(groupOptions, name) })
 	switch {
-	case isSubmission && hasGroup:
-		return "group, unique and parallel are members of a JSON job, and parameters of POST /v1/kinds/{kind}/jobs and POST /v1/kinds/{kind}/run"
-	case isSubmission && hasSchedule:
-		return "delay, run_at and max_backoff are parameters of POST /v1/kinds/{kind}/jobs and POST /v1/kinds/{kind}/run"
 	case isSubmission && slices.Contains(unknown, "key"):
-		return "send a key in the header Idempotency-Key"
+		return keyHint
+	case slices.Contains(unknown, "dry_run") || slices.Contains(unknown, "expect"):
+		return guardHint
 	case len(q.names) == 0:
 		return "this route has no query parameters"
-	case isSubmission && !q.isStrict:
-		return "this route has " + strings.Join(q.names, ", ") + "; POST /v1/kinds/{kind}/jobs rejects unknown parameters"
 	}
 	return "this route has " + strings.Join(q.names, ", ")
 }
 
-// check returns an error for each unknown parameter, and for each that has contradictory values.
+const keyHint = "send a key in the header Idempotency-Key"
+
+// check returns an error for each unknown parameter, each empty filter, and each parameter with contradictory values.
 func (q queryRule) check(query string) error {
 	var wrong problems
 	for _, name := range q.unknownParams(query) {
 		wrong.add(jobs.Invalid("query", jobs.Clip(name), "value_error.extra", "no such parameter; %s", q.hintFor([]string{name})))
 	}
+
 	for _, name := range q.names {
-		if slices.Contains(listParams, name) {
-			continue
-		}
-		if values := slices.Compact(queryAll(query, name)); len(values) > 1 {
+		values := slices.Compact(queryAll(query, name))
+		switch {
+		case slices.Contains(values, "") && slices.Contains(q.filters, name):
+			wrong.add(errEmptyFilter("query", name))
+		case len(values) > 1 && !slices.Contains(listParams, name):
 			wrong.add(jobs.Invalid("query", name, "value_error.repeated", "is given as both %q and %q; give it once", jobs.Clip(values[0]), jobs.Clip(values[1])))
 		}
 	}
 	return wrong.err()
+}
+
+func errEmptyFilter(where, name string) error {
+	return jobs.Invalid(where, name, "value_error.missing", "is empty; give a value, or omit the filter")
 }
 
 // headerList formats names from a request for a response header.

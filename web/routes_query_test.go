@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/getkin/kin-openapi/openapi3"
 
@@ -52,22 +53,72 @@ func TestQueryRules_matchOpenAPI(t *testing.T) {
 	}
 }
 
+// lenientRoutes matches the routes that only warn of an unknown parameter: those of the original API and of a hash
+// job, reads of one thing, and the protocols of workers and runs.
+var lenientRoutes = regexp.MustCompile(`^(PUT /enqueue|POST /pullCompleted|POST /v1/jobs|GET (/v1)?/status|GET /metrics|` +
+	`GET /v1/(history|events|actions/.*|jobs/\{id\}.*)|POST /v1/(runs/.*|jobs/\{id\}/lease)|\w+ /(worker|v1/(work|leases|renewals|contents)).*)$`)
+
 // Guarantee: applications.
 func TestUnknownParameter_isNeverIgnoredSilently(t *testing.T) {
 	s := startNode(t)
-	for pattern := range apiOperations(t) {
+	for pattern, op := range apiOperations(t) {
 		method, path, _ := strings.Cut(pattern, " ")
-		isStrict := strings.HasPrefix(path, "/v1/kinds/") || path == "/v1/ended"
-		isStrict = isStrict || strings.HasSuffix(path, "/reschedule") || strings.HasPrefix(path, "/v1/schedules")
-		isStrict = isStrict || strings.HasPrefix(path, "/v1/channels/") || path == "/docs/search"
-		path = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, "x")
+		target := s.URL + regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, "x")
+		isStrict := !lenientRoutes.MatchString(pattern)
+
 		w := &warningRecorder{header: http.Header{}}
-		status, warning := w.serve(t, s.node.Handler(), method, s.URL+path+"?colour=red&wait=0&wait=0")
+		status, warning := w.serve(t, s.node.Handler(), method, target+"?colour=red&wait=0&wait=0")
 		switch {
 		case isStrict && (status != http.StatusUnprocessableEntity || !strings.Contains(w.body.String(), "colour")):
 			t.Errorf("%s: %d %s, want 422 for colour", pattern, status, &w.body)
 		case !isStrict && !strings.Contains(warning, "colour"):
 			t.Errorf("%s: %d with the warning %q, want one for colour", pattern, status, warning)
+		}
+
+		target += "?_=1700000000"
+		if op.Parameters.GetByInAndName("query", "wait") != nil {
+			target += "&wait=0"
+		}
+		w = &warningRecorder{header: http.Header{}}
+		status, warning = w.serve(t, s.node.Handler(), method, target)
+		if warning != "" || strings.Contains(w.body.String(), "no such parameter") {
+			t.Errorf("%s?_=: %d %s with the warning %q, want the parameter accepted", pattern, status, &w.body, warning)
+		}
+	}
+}
+
+// Every parameter of every list is given empty, alone and beside a value. A list may take that only if the parameter
+// is no filter.
+func TestList_refusesEveryEmptyFilter(t *testing.T) {
+	s := startNode(t)
+	mayBeEmpty := []string{"after", "order", "sort", "span"}
+
+	for pattern, op := range apiOperations(t) {
+		path, isGet := strings.CutPrefix(pattern, "GET ")
+		if !isGet || !strings.HasPrefix(path, "/v1/") || strings.Contains(path, "{") {
+			continue
+		}
+
+		for _, p := range op.Parameters {
+			name := p.Value.Name
+			if p.Value.In != "query" {
+				continue
+			}
+			target := s.URL + path + "?"
+			if path == "/v1/timeline" && name != "run" {
+				target += "run=r&"
+			}
+
+			queries, want := []string{name + "=", name, name + "=x&" + name + "="}, http.StatusUnprocessableEntity
+			if slices.Contains(mayBeEmpty, name) {
+				queries, want = queries[:2], http.StatusOK
+			}
+			for _, query := range queries {
+				w := &warningRecorder{header: http.Header{}}
+				if got, _ := w.serve(t, s.node.Handler(), "GET", target+query); got != want {
+					t.Errorf("%s?%s: %d %s, want %d", path, query, got, &w.body, want)
+				}
+			}
 		}
 	}
 }
@@ -114,10 +165,6 @@ func TestGuardInQuery_leavesTheJobUnchanged(t *testing.T) {
 	if a := s.mustDo("GET "+job+"?dry_run=true", ""); !strings.Contains(a.body, `"state":"queued"`) {
 		t.Errorf("after guarded cancels: %s, want a queued job", a.body)
 	}
-
-	if a := s.mustDo("DELETE "+job+"?dry_run=false", ""); !strings.Contains(a.body, `"state":"cancelled"`) {
-		t.Errorf("with dry_run=false: %s, want a cancelled job", a.body)
-	}
 }
 
 // warningRecorder remembers a warning even if an error removes it from the response.
@@ -152,35 +199,138 @@ func (w *warningRecorder) Write(b []byte) (int, error) {
 	return w.body.Write(b)
 }
 
-func TestReleasedRoutes_warnOfWhatTheyDrop(t *testing.T) {
-	s := startNode(t)
-	const asJSON, newRoute = "Content-Type: application/json", "POST /v1/kinds/"
-	for _, c := range []struct{ request, body, header, want string }{
-		{"PUT /enqueue?kind=k&delay=1h", "x", "", newRoute},
-		{"POST /v1/jobs?kind=k&run_at=x", "x", "", newRoute},
-		{"POST /v1/jobs/batch?max_backoff=1h", `{"kind":"k"}`, "", newRoute},
-		{"POST /v1/jobs/raw?delay=1h", `{"kind":"k"}`, "", newRoute},
-		{"POST /v1/jobs?kind=k", `{"name":"Ann"}`, asJSON, newRoute + "k/jobs"},
-		{"PUT /enqueue?kind=k", `{"data":"test","user":7}`, asJSON, "user; only the field data is used; to send the body itself"},
-		{"PUT /enqueue?kind=k", "data=1&name=2", "Content-Type: application/x-www-form-urlencoded", newRoute + "k/jobs"},
-		{"PUT /enqueue?iterations=1&retries=3", "x", "", "retries; a job without kind is a hash job"},
-		{"GET /v1/jobs?stat%0Ae=failed", "", "", "stat%0Ae; this route has"},
-		{"POST /v1/jobs", `{"kind":"k","name":"Ann"}`, asJSON, ""},
-		{"PUT /enqueue?kind=k&n%61me=a&&arg=1&arg=2", "x", "", ""},
-	} {
-		method, path, _ := strings.Cut(c.request, " ")
-		a := s.do(method, path, strings.NewReader(c.body), cmp.Or(c.header, "Accept: */*"))
-		got := strings.Join(a.header.Values(api.HeaderWarning), "\n")
-		if a.status/100 != 2 || !strings.Contains(got, c.want) || c.want == "" && got != "" {
-			t.Errorf("%s %s: %d with the warning %q, want %q", c.request, c.body, a.status, got, c.want)
+// Every route that takes a program job's options in its query gets every parameter of any such route, and some of none.
+// It must treat each as POST /v1/kinds/{kind}/jobs does, unless the parameter is its own.
+func TestSubmit_withKindTakesTheQueryOfTheKindRoute(t *testing.T) {
+	s := startBare(t, func(h http.Handler) http.Handler { return h })
+	outcomeOf := func(place optionPlace, options []member) string {
+		a := place.send(s, options)
+		id := cmp.Or(a.header.Get(api.HeaderJob), strings.TrimPrefix(a.header.Get("Location"), "/v1/jobs/"))
+		if a.status == http.StatusUnprocessableEntity {
+			return "refused"
+		}
+		if id == "" {
+			id = a.id(t)
+		}
+
+		j := decodeAnswer[api.Job](t, s.mustDo("GET /v1/jobs/"+id+"?details=true", ""))
+		s.mustDo("DELETE /v1/jobs/"+id, "") // frees the group
+		return fmt.Sprint(j.Name, j.Priority, j.Run, j.Labels, j.Group, j.Unique, j.Parallel, j.Delayed, j.Command, a.header.Values(api.HeaderWarning))
+	}
+
+	table := web.NewWithStubs(web.Config{Limits: jobs.DefaultLimits()})
+	names := append(table.QueryParams("PUT /enqueue")[1:], "key", "colour", "env", "headers", "_") // all but kind
+	values := []string{"1", `""`, `"1h"`, `"true"`, `"` + time.Now().UTC().Add(time.Hour).Format(time.RFC3339) + `"`}
+	for _, name := range names {
+		for _, value := range values {
+			options := []member{{name, value}}
+			if name == "unique" || name == "parallel" {
+				options = append(options, member{"group", `"g"`})
+			}
+
+			want := outcomeOf(programPlaces[4], options)
+			for _, place := range programPlaces[:4] {
+				if got := outcomeOf(place, options); got != want {
+					t.Errorf("%s with %s: got %s, want %s", place.request, asQuery(options), got, want)
+				}
+			}
 		}
 	}
-	for _, c := range [][3]string{
-		{"POST", "/v1/jobs?kind=k", `{"to":"Ann"}`}, {"POST", "/v1/jobs?kind=k", `[1]`}, {"POST", "/v1/jobs", `{"kind":"k","to":"Ann"}`},
-		{"PUT", "/v1/run/k", `{"to":"Ann"}`}, {"PUT", "/enqueue?kind=k", `{"data":"not base64"}`},
+}
+
+func TestSubmit_queryCompletesAJSONJob(t *testing.T) {
+	s := startNode(t)
+	const asJSON = "Content-Type: application/json"
+
+	j := decodeAnswer[api.Job](t, s.mustDo("POST /v1/jobs?group=g&delay=1h", `{"kind":"k","unique":true}`, asJSON))
+	if j.Group != "g" || !j.Unique || j.Delayed != "scheduled" {
+		t.Errorf("got %+v, want a unique, scheduled job of group g", j)
+	}
+
+	s.do("POST", "/v1/jobs?delay=1h", strings.NewReader(`{"kind":"k","run_at":"2020-01-31T09:00:00Z"}`), asJSON).
+		refused(t, http.StatusUnprocessableEntity, jobs.CodeInvalid, "not both")
+}
+
+func TestSubmit_refusesWhatItWouldDrop(t *testing.T) {
+	s := startBare(t, func(h http.Handler) http.Handler { return h })
+	const asJSON, asForm, asParts = "application/json", urlencoded, "multipart/form-data; boundary=b"
+	const hint, queryHint = "POST /v1/kinds/k/jobs", "parameters go in the query"
+	parts := func(names ...string) (body string) {
+		for _, name := range names {
+			body += "--b\r\nContent-Disposition: form-data; name=" + name + "\r\n\r\nx\r\n"
+		}
+		return body + "--b--\r\n"
+	}
+
+	type request struct{ target, mediaType, body, want string }
+	cases := []request{
+		{"POST /v1/jobs?kind=k", asJSON, `{"name":"Ann"}`, hint},
+		{"POST /v1/jobs?kind=k", asJSON, `{"key":"a","label":"b"}`, hint},
+		{"POST /v1/jobs?kind=k", asJSON, `{"to":"Ann"}`, hint},
+		{"POST /v1/jobs", asJSON, `{"kind":"k","to":"Ann"}`, hint},
+		{"POST /v1/jobs?key=a", asJSON, `{"kind":"k"}`, "Idempotency-Key"},
+		{"PUT /enqueue?kind=k&key=a", "", "x", "Idempotency-Key"},
+		{"PUT /enqueue?kind=k", asJSON, `{"data":"test","user":7}`, hint},
+		{"PUT /enqueue?kind=k", asJSON, `{"data":"not base64"}`, hint},
+		{"PUT /v1/run/k", asJSON, `{"to":"Ann"}`, hint},
+		{"POST /v1/jobs/batch?delay=1h", "", `{"kind":"k"}`, "delay"},
+		{"POST /v1/jobs/raw?delay=1h", "", `{"kind":"k"}`, "delay"},
+	}
+	for _, target := range []string{"PUT /enqueue?kind=k", "POST /v1/jobs?kind=k", "PUT /v1/run/k?wait=0"} {
+		cases = append(cases,
+			request{target, asForm, "data=1&to=ann", hint},
+			request{target, asForm, "priority=3&data=1", queryHint},
+			request{target + "&priority=2", asForm, "priority=3&data=1", queryHint},
+			request{target, asParts, parts("to", "data"), hint},
+			request{target, asParts, parts("file", "data"), "more than once"},
+		)
+	}
+	for _, name := range []string{"delay", "run_at", "group", "unique", "key"} {
+		cases = append(cases,
+			request{"PUT /enqueue?iterations=1&" + name + "=1", "", "x", name},
+			request{"POST /v1/jobs?iterations=1&" + name + "=1", "", "x", name},
+			request{"POST /v1/jobs?" + name + "=1", asJSON, `{"iterations":1,"data":"eA=="}`, name},
+		)
+	}
+
+	for _, c := range cases {
+		method, path, _ := strings.Cut(c.target, " ")
+		a := s.do(method, path, strings.NewReader(c.body), "Content-Type: "+c.mediaType)
+		if a.status != http.StatusUnprocessableEntity || !strings.Contains(a.body, c.want) {
+			t.Errorf("%s %q: %d %s, want 422 with %q", c.target, c.body, a.status, a.body, c.want)
+		}
+	}
+	if stored := decodeAnswer[api.JobList](t, s.mustDo("GET /v1/jobs", "")).Jobs; len(stored) > 0 {
+		t.Errorf("%d refused jobs were stored", len(stored))
+	}
+}
+
+func TestSubmit_acceptsHashJobsWithExtrasAndCompleteJobs(t *testing.T) {
+	s := startBare(t, func(h http.Handler) http.Handler { return h })
+	const asJSON = "application/json"
+	for _, c := range []struct{ target, mediaType, body, warning string }{
+		{"PUT /enqueue?iterations=1&col%0Aour=red", "", "x", "col%0Aour; this route has"},
+		{"POST /v1/jobs?iterations=1&colour=red", "", "x", "colour"},
+		{"POST /v1/jobs?colour=red", asJSON, `{"iterations":1,"data":"eA=="}`, "colour"},
+		{"PUT /enqueue?iterations=1&retries=3", "", "x", "retries; a job without kind is a hash job"},
+		{"PUT /enqueue?iterations=1", urlencoded, "data=x&key=a&delay=1h", "ignored in the body"},
+		{"PUT /enqueue?iterations=1", asJSON, `{"data":"eA==","user":7}`, "user; only the field data is used"},
+		{"POST /v1/jobs", asJSON, `{"iterations":1,"data":"eA==","key":"a"}`, ""},
+		{"POST /v1/jobs/batch", "", `{"iterations":1,"data":"eA==","key":"b"}`, ""},
+		{"POST /v1/jobs", asJSON, `{"kind":"k","name":"Ann","key":"c"}`, ""},
+		{"POST /v1/jobs?kind=k", asJSON, `{}`, ""},
+		{"POST /v1/jobs?kind=k", asJSON, `{"name":"Ann","args":["a"]}`, ""},
+		{"POST /v1/jobs?kind=k", asJSON, `{"name":"Ann","data":""}`, ""},
+		{"PUT /enqueue?kind=k&priority=3", urlencoded, "priority=3&data=1", ""},
+		{"PUT /enqueue?kind=k&n%61me=a&&arg=1&arg=2", "", "x", ""},
 	} {
-		if a := s.do(c[0], c[1], strings.NewReader(c[2]), asJSON); a.status/100 != 4 || !strings.Contains(a.body, newRoute+"k/jobs") {
-			t.Errorf("%v: %d %s, want an error that names the new route", c, a.status, a.body)
+		method, path, _ := strings.Cut(c.target, " ")
+		a := s.do(method, path, strings.NewReader(c.body), "Content-Type: "+c.mediaType)
+
+		got := strings.Join(a.header.Values(api.HeaderWarning), "\n")
+		isAccepted := a.status/100 == 2 && !strings.Contains(a.body, `"error"`)
+		if !isAccepted || !strings.Contains(got, c.warning) || c.warning == "" && got != "" {
+			t.Errorf("%s %s: %d %s with the warning %q, want a job and %q", c.target, c.body, a.status, a.body, got, c.warning)
 		}
 	}
 }

@@ -85,14 +85,7 @@ func (t *transport) decode(w http.ResponseWriter, r *http.Request, max int64, v 
 	if err != nil {
 		return err
 	}
-	if err := unmarshal(text, v); err != nil {
-		return err
-	}
-
-	if warner, ok := v.(jsonWarner); ok {
-		warn(w, warner.warning(jobs.Text(text)))
-	}
-	return nil
+	return unmarshal(text, v)
 }
 
 // readJSONBody reads a body of type application/json.
@@ -111,11 +104,6 @@ func (t *transport) readJSONBody(w http.ResponseWriter, r *http.Request, max int
 // jsonChecker is a request body that checks its text after decoding, to distinguish an empty member from an absent one.
 type jsonChecker interface {
 	checkJSON(text []byte) error
-}
-
-// jsonWarner is a request body whose valid text may deserve a warning, which is otherwise "".
-type jsonWarner interface {
-	warning(text []byte) string
 }
 
 // unmarshal reads text that is one JSON object, and nothing else, into v.

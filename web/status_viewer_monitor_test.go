@@ -48,7 +48,7 @@ func TestMonitor_seesEveryKindButNoJob(t *testing.T) {
 		}
 		for _, name := range slices.Sorted(maps.Keys(filterValues)) {
 			status, text := o.do("monitor", "GET", "/v1/kinds?"+name+"="+url.QueryEscape(filterValues[name][0]), "")
-			if (status == http.StatusForbidden) == (name == "kind") {
+			if (status == http.StatusOK) != (name == "kind") {
 				t.Errorf("--clients %s, the filter %s: %d %s", clients, name, status, text)
 			}
 		}

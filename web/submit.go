@@ -142,6 +142,14 @@ func (s *submitServer) readJSONJob(w http.ResponseWriter, r *http.Request, f upl
 		return sub, m.reserveErr
 	}
 
+	if m.sub.isProgram {
+		if m.isProbablyInput() {
+			p.problems.add(errMissing("body", "data", "the body was read as a job, whose input would be empty"))
+		}
+		p.problems.add(submitQuery.check(r.URL.RawQuery))
+		m.addFromQuery(r.URL.RawQuery, combinedOptions)
+	}
+
 	sub = m.finish(&p.problems)
 	p.mergeKey(&sub, key)
 	sub.ack = ack
@@ -150,15 +158,13 @@ func (s *submitServer) readJSONJob(w http.ResponseWriter, r *http.Request, f upl
 		p.readProgramOptions(&sub, m.found)
 		err := cmp.Or(m.storeErr, p.problems.err())
 		isEnvelope := m.found["kind"] // a body with "kind" describes a job; one without may be meant as the input
-		if !isEnvelope && !data.IsPresent() {
-			warn(w, "the input is empty, because the body was read as a job and has no member data; "+rawInputHint(kind))
-		}
 		if !isEnvelope || len(m.unknown) > 0 {
 			err = withRawInputHint(err, sub.Action.Kind)
 		}
 		return sub, err
 	}
 
+	p.checkHashJobQuery()
 	if !m.found["iterations"] {
 		sub.iterations = p.iterations("give it in the body or in the query")
 	}

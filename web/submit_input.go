@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,12 +108,24 @@ func (s *submitServer) receive(w http.ResponseWriter, r *http.Request, f upload.
 	defer data.Release()
 	_, _ = data.StoreIn(in, limit) // cannot fail before any data is read
 	if err = b.ReadData(f, data); err == nil {
-		err = data.CheckInput()
+		err = cmp.Or(data.CheckInput(), checkNoFieldIsIgnored(r, data.Fields()))
 	}
 	held, err := in.finish(err)
 	warn(w, b.Warning(f))
-	warnIgnored(w, r, data.Fields(), "")
 	return held, data.FileName(), explainInputLimit(err, limit)
+}
+
+// checkNoFieldIsIgnored returns an error for each field of a program job's body that would have no effect.
+func checkNoFieldIsIgnored(r *http.Request, fields []upload.Field) error {
+	var wrong problems
+	parameters, others := ignoredFields(r, fields, "")
+	for _, name := range parameters {
+		wrong.add(jobs.Invalid("body", name, "value_error.extra", "would be ignored; parameters go in the query"))
+	}
+	for _, name := range others {
+		wrong.add(jobs.Invalid("body", jobs.Clip(name), "value_error.extra", "would be ignored; only the field data is used"))
+	}
+	return wrong.err()
 }
 
 // receiveBytes stores an input from memory. The upload is nil if b is empty.

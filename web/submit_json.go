@@ -110,6 +110,23 @@ func (m *jobDecoder) beginProgram() error {
 	return nil
 }
 
+// addFromQuery sets those of the named options that the query has and the body lacks, as if they were members.
+func (m *jobDecoder) addFromQuery(query string, names []string) {
+	for _, name := range names {
+		if text, isGiven := queryLast(query, name); isGiven && !m.found[name] {
+			m.found[name] = true
+			m.invalid[name] = optionsByName[name].set(&m.sub, value{name: name, param: text, query: query})
+		}
+	}
+}
+
+// isProbablyInput reports whether the body has members, but none that only a job would have. The sender of
+// {"name":"Ann"} means it as the input, and not as a job named Ann without input.
+func (m *jobDecoder) isProbablyInput() bool {
+	isJob := m.data.IsPresent() || m.found["kind"] || m.found["args"] || m.found["files"]
+	return len(m.found) > 0 && !isJob
+}
+
 // finish returns the submission and adds its errors to p.
 func (m *jobDecoder) finish(p *problems) submission {
 	for _, name := range m.unknown {

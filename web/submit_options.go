@@ -35,9 +35,6 @@ type locationSet uint8
 const (
 	inJSON  locationSet = 1 << iota // a JSON job, alone or in a batch
 	inQuery                         // the query of any route that submits one job
-	// inStrictQuery is the query of the routes below /v1/kinds/{kind}. A new option belongs here, because an
-	// earlier release would ignore it in any other query.
-	inStrictQuery
 	inSchedule
 )
 
@@ -63,12 +60,12 @@ var options = []option{
 	{"run", programJob, inJSON | inQuery, setTag},
 	{"label", programJob, inJSON | inQuery | inSchedule, setTag},
 	{"output_name", programJob, inJSON | inQuery, setTag},
-	{"delay", programJob, inJSON | inStrictQuery, func(s *submission, v value) error { return v.duration(&s.delay, jobs.MaxDelay) }},
-	{"run_at", programJob, inJSON | inStrictQuery, func(s *submission, v value) error { return v.time(&s.RunAt) }},
-	{"max_backoff", programJob, inJSON | inStrictQuery | inSchedule, setMaxBackoff},
-	{"group", programJob, inJSON | inStrictQuery, setGroup},
-	{"unique", programJob, inJSON | inStrictQuery, func(s *submission, v value) error { return v.flag(&s.isUnique) }},
-	{"parallel", programJob, inJSON | inStrictQuery, func(s *submission, v value) error { return v.flag(&s.isParallel) }},
+	{"delay", programJob, inJSON | inQuery, func(s *submission, v value) error { return v.duration(&s.delay, jobs.MaxDelay) }},
+	{"run_at", programJob, inJSON | inQuery, func(s *submission, v value) error { return v.time(&s.RunAt) }},
+	{"max_backoff", programJob, inJSON | inQuery | inSchedule, setMaxBackoff},
+	{"group", programJob, inJSON | inQuery, setGroup},
+	{"unique", programJob, inJSON | inQuery, func(s *submission, v value) error { return v.flag(&s.isUnique) }},
+	{"parallel", programJob, inJSON | inQuery, func(s *submission, v value) error { return v.flag(&s.isParallel) }},
 	{"headers", programJob, inJSON, setHeaders}, // never in a query, because URLs are logged
 }
 
@@ -127,6 +124,9 @@ var (
 	groupOptions    = []string{"group", "unique", "parallel"}
 	resourceOptions = []string{"cores", "memory", "timeout", "arch"}
 )
+
+// combinedOptions must be read before combineOptions is called.
+var combinedOptions = slices.Concat(timeOptions, groupOptions)
 
 // errWrongJobType returns the error for an option of the other type of job.
 func (o *option) errWrongJobType(in string) error {

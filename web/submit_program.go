@@ -16,12 +16,12 @@ import (
 // This file turns a request into a jobs.Order, the submission of a program job (a task). The methods of
 // params read query parameters, and collect all validation errors in p.problems.
 
-// The options of a query, in the order in which their errors are reported.
-var (
-	queryOptions = slices.DeleteFunc(sortAsReleased(optionNames(inQuery, anyJob), "iterations", "checkpoints", "args", "name", "run", "label", "output_name"),
-		func(name string) bool { return slices.Contains(resourceOptions, name) })
-	strictQueryOptions = optionNames(inStrictQuery, programJob)
-)
+// queryOptions are the options of a query that depend on no other, in the order in which their errors are reported.
+var queryOptions = slices.DeleteFunc(
+	sortAsReleased(optionNames(inQuery, anyJob), "iterations", "checkpoints", "args", "name", "run", "label", "output_name"),
+	func(name string) bool {
+		return slices.Contains(resourceOptions, name) || slices.Contains(combinedOptions, name)
+	})
 
 // readOptions reads the named options of a program job from the query, except those in inBody.
 func (p *params) readOptions(sub *submission, names []string, inBody map[string]bool) {
@@ -42,7 +42,7 @@ func (p *params) readOptions(sub *submission, names []string, inBody map[string]
 	}
 }
 
-// readProgramOptions reads the options that the query of any route may have, except those in inBody.
+// readProgramOptions reads the options of a query, except combinedOptions and those in inBody.
 func (p *params) readProgramOptions(sub *submission, inBody map[string]bool) {
 	p.readOptions(sub, queryOptions, inBody)
 	needs := p.needs() // the query's values must be valid even if the body overrides them
@@ -60,12 +60,12 @@ func (p *params) readProgramOptions(sub *submission, inBody map[string]bool) {
 	}
 }
 
-// readStrictOptions reads the options that only a strict query may have.
-func (p *params) readStrictOptions(sub *submission) {
+// readCombinedOptions reads the combinedOptions of a job whose options are all in the query.
+func (p *params) readCombinedOptions(sub *submission) {
 	_, hasDelay := p.get("delay")
 	_, hasRunAt := p.get("run_at")
 	p.problems.add(checkDelayOrRunAt("query", hasDelay, hasRunAt))
-	p.readOptions(sub, strictQueryOptions, nil)
+	p.readOptions(sub, combinedOptions, nil)
 	sub.combineOptions("query", &p.problems)
 }
 
@@ -130,6 +130,7 @@ func (s *submitServer) readProgramJob(w http.ResponseWriter, r *http.Request, ki
 func (s *submitServer) readProgramQuery(p *params, sub *submission, kind string) error {
 	sub.isProgram = true
 	sub.Action.Kind = kind
+	p.readCombinedOptions(sub)
 	p.mergeKey(sub, p.key())
 	sub.ack = p.ack()
 	sub.Retries = jobs.DefaultRetries

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -67,10 +66,9 @@ func warn(w http.ResponseWriter, text string) {
 	}
 }
 
-// warnIgnored warns of the fields of a body that have no effect. used names the field other than data
+// ignoredFields returns the names of the fields of a body that have no effect. used names the field other than data
 // that was used, if any.
-func warnIgnored(w http.ResponseWriter, r *http.Request, fields []upload.Field, used string) {
-	var parameters, others []string
+func ignoredFields(r *http.Request, fields []upload.Field, used string) (parameters, others []string) {
 	for _, f := range fields {
 		v, inQuery := queryLast(r.URL.RawQuery, f.Name)
 		differs := f.Value != "" && f.Value != v
@@ -82,22 +80,30 @@ func warnIgnored(w http.ResponseWriter, r *http.Request, fields []upload.Field, 
 			parameters = append(parameters, f.Name)
 		}
 	}
+	return parameters, others
+}
+
+// warnIgnored warns of the ignoredFields of a hash job.
+func warnIgnored(w http.ResponseWriter, r *http.Request, fields []upload.Field, used string) {
+	parameters, others := ignoredFields(r, fields, used)
 	if len(parameters) > 0 {
 		warn(w, "ignored in the body: "+strings.Join(parameters, ", ")+"; parameters go in the query")
 	}
 	if len(others) > 0 {
 		warn(w, "ignored in the body: "+headerList(others)+"; only the field data is used")
 	}
-	if kind := kindOf(r); kind != "" && len(parameters)+len(others) > 0 {
-		warnings := w.Header()[api.HeaderWarning]
-		warnings[len(warnings)-1] += "; " + rawInputHint(kind)
-	}
 }
 
-// kindOf returns the kind in the path or the query of a submission, or "".
-func kindOf(r *http.Request) string {
-	kind, _ := queryLast(r.URL.RawQuery, "kind")
-	return cmp.Or(r.PathValue("kind"), kind)
+// checkHashJobQuery rejects the parameters that a hash job lacks, if ignoring them would run the job too early or twice.
+func (p *params) checkHashJobQuery() {
+	for _, name := range [...]string{"delay", "run_at", "group", "unique"} {
+		if _, isGiven := p.get(name); isGiven {
+			p.problems.add(optionsByName[name].errWrongJobType("query"))
+		}
+	}
+	if _, isGiven := p.get("key"); isGiven {
+		p.problems.add(jobs.Invalid("query", "key", "value_error.extra", "no such parameter; %s", keyHint))
+	}
 }
 
 // hashJobQuery has the parameters that apply to a hash job.
@@ -121,8 +127,13 @@ func warnProgramOnly(w http.ResponseWriter, r *http.Request, query queryRule) {
 func (s *submitServer) readEnqueueRequest(w http.ResponseWriter, r *http.Request, query queryRule, hint string) (sub submission, err error) {
 	p := params{r: r}
 	if kind, given := p.get("kind"); given {
+		if err := query.check(r.URL.RawQuery); err != nil {
+			return sub, err
+		}
 		return s.readProgramJob(w, r, kind)
 	}
+
+	p.checkHashJobQuery()
 	f, formErr := upload.FormOf(r)
 	fromForm := "" // the parameter to read from the form instead of the query, if any
 	if _, given := p.get("iterations"); !given && f.HasFields() {

@@ -197,12 +197,6 @@ func TestTask_inputIsIntactInEveryEncoding(t *testing.T) {
 			t.Errorf("%s%s: the job is called %q with input %q, want %q", c.disposition, c.query, got.Name, k.input(t, got.ID.String()), c.name)
 		}
 	}
-	// With two files, the last wins and the first is discarded.
-	two := "--b\r\nContent-Disposition: form-data; name=file; filename=1\r\n\r\none\r\n--b\r\nContent-Disposition: form-data; name=file; filename=2\r\n\r\ntwo\r\n--b--\r\n"
-	id := s.do("PUT", "/enqueue?kind=k", strings.NewReader(two), "Content-Type: multipart/form-data; boundary=b").id(t)
-	if got := k.find(t, id); got.Name != "2" || k.input(t, id) != "two" {
-		t.Errorf("two files: job %q with input %q, want the last", got.Name, k.input(t, id))
-	}
 }
 
 func TestTask_acceptsJSONMembersInAnyOrder(t *testing.T) {
@@ -292,7 +286,7 @@ func TestTask_invalidRequestsAreRejected(t *testing.T) {
 		{"PUT", "/v1/run/k", strings.Repeat("x", 100_001), "", 413, "--max-input-bytes"},
 		{"PUT", "/v1/run/a%20b", "x", "", 422, "' '"},
 		{"PUT", "/v1/run/k?wait=soon", "x", "", 422, "wait: "},
-		{"PUT", "/v1/run/k?iterations=5", "x", "", 422, "iterations: allowed for hash jobs only"},
+		{"PUT", "/v1/run/k?iterations=5", "x", "", 422, "iterations: no such parameter"},
 		{"POST", "/v1/work/a%2Fb", "", "", 422, "'/'"},
 		{"POST", "/v1/jobs", `{"kind":"k","files":[{"path":"../x","sha512":"` + valueOf("x") + `"}]}`, asJSON, 422, "does not name a file inside the program's working directory"},
 		{"POST", "/v1/jobs", `{"kind":"k","files":[{"path":"/etc/passwd","sha512":"` + valueOf("x") + `"}]}`, asJSON, 422, "is absolute"},

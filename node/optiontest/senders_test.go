@@ -88,12 +88,12 @@ func (p *pair) routeSenders() []sender {
 	const binary, jsonType = "application/octet-stream", "application/json"
 	job := members{"kind": kind, "data": []byte(input)}
 	return []sender{
-		query("route lenient query enqueue", http.MethodPut, "/enqueue?kind=k&", binary, input),
-		query("route lenient query jobs", http.MethodPost, "/v1/jobs?kind=k&", binary, input),
-		query("route lenient query beside JSON", http.MethodPost, "/v1/jobs?", jsonType, `{"kind":"k","data":"aW5wdXQ="}`),
-		query("route lenient query run", http.MethodPut, "/v1/run/k?wait=0&", binary, input),
-		query("route strict query jobs", http.MethodPost, "/v1/kinds/k/jobs?", binary, input),
-		query("route strict query run", http.MethodPost, "/v1/kinds/k/run?wait=0&", binary, input),
+		query("route query enqueue", http.MethodPut, "/enqueue?kind=k&", binary, input),
+		query("route query jobs", http.MethodPost, "/v1/jobs?kind=k&", binary, input),
+		query("route query beside JSON", http.MethodPost, "/v1/jobs?", jsonType, `{"kind":"k","data":"aW5wdXQ="}`),
+		query("route query run", http.MethodPut, "/v1/run/k?wait=0&", binary, input),
+		query("route query kind jobs", http.MethodPost, "/v1/kinds/k/jobs?", binary, input),
+		query("route query kind run", http.MethodPost, "/v1/kinds/k/run?wait=0&", binary, input),
 		body("route JSON", "/v1/jobs", jsonType, job, ""),
 		body("route raw", "/v1/jobs/raw", binary, members{"kind": kind}, "\n"+input),
 		body("route batch", "/v1/jobs/batch", api.MediaNDJSON, job, "\n"),

@@ -92,7 +92,7 @@ func (c *Client) Details(ctx context.Context, id jobs.ID) (jobs.View, api.JobDet
 }
 
 // Runs returns the active, then the latest "workmanager run" batches. Only the filter's kind, run,
-// label, owner and error apply. A limit of 0 means the node's default.
+// label, owner and error may be set. A limit of 0 means the node's default.
 func (c *Client) Runs(ctx context.Context, f api.JobFilter, limit int) (api.RunList, error) {
 	if err := checkSummaryFilter("runs", &f); err != nil {
 		return api.RunList{}, err
@@ -101,7 +101,7 @@ func (c *Client) Runs(ctx context.Context, f api.JobFilter, limit int) (api.RunL
 }
 
 // Failures returns failed jobs grouped by error, most frequent first. With the state retrying, it groups
-// the retrying jobs by the error of their last attempt. The filter's group and since apply too; see Runs for the rest.
+// the retrying jobs by the error of their last attempt. The filter may also have group and since; see Runs for the rest.
 func (c *Client) Failures(ctx context.Context, f api.JobFilter, limit int) (api.FailureList, error) {
 	if state := jobs.Waiting(f.State); state.IsValid() && state != jobs.WaitRetrying {
 		return api.FailureList{}, jobs.Errorf(jobs.CodeInvalid, "%s jobs have no error; give the state failed or retrying", state)
@@ -129,7 +129,7 @@ func checkSummaryFilter(what string, f *api.JobFilter) error {
 	switch {
 	case f.Group != "":
 		return jobs.Errorf(jobs.CodeInvalid, "cannot filter %s by group; use Find", what)
-	case jobs.Waiting(f.State).IsValid():
+	case f.State != "":
 		return jobs.Errorf(jobs.CodeInvalid, "cannot filter %s by the state %s; use Find", what, f.State)
 	}
 	return nil
@@ -174,7 +174,8 @@ func (c *Client) Pause(ctx context.Context, kind, reason string) (api.PauseList,
 	return postJSON[api.PauseList](ctx, c, "/v1/queue", api.QueueOrder{Pause: new(true), Kind: kind, Reason: reason})
 }
 
-// Resume ends the pause of the given kind, or every pause if kind is empty. See Pause.
+// Resume ends the pause of the given kind, or that of the whole queue if kind is empty. It returns the pauses that
+// remain. See Pause.
 func (c *Client) Resume(ctx context.Context, kind string) (api.PauseList, error) {
 	return postJSON[api.PauseList](ctx, c, "/v1/queue", api.QueueOrder{Pause: new(false), Kind: kind})
 }

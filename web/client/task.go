@@ -60,8 +60,7 @@ type TaskFile struct {
 type Needs = jobs.Needs
 
 // encode returns the job as a JSON object without the input, the key and the closing brace. Every way of submitting a
-// program job uses it, so this is the one place that sends an option. Options must not go in the query: a node refuses
-// an unknown member, but may ignore an unknown query parameter.
+// program job uses it, so this is the one place that sends an option.
 func (t *Task) encode() ([]byte, error) {
 	if !utf8.ValidString(t.Group) { // JSON would replace the invalid bytes, and so merge different groups
 		return nil, jobs.Group{Key: t.Group}.Check("body")

@@ -16,6 +16,7 @@ type Data struct {
 	max        int64
 	n          int64
 	isPresent  bool  // the body has a data field
+	isRepeated bool  // the body has several
 	isFile     bool  // the data is a multipart file; otherwise a hash job's data may not be empty
 	invalidErr error // why the data is invalid
 
@@ -51,6 +52,7 @@ func (d *Data) begin(isFile bool) {
 	if d.n > 0 {
 		d.h.Reset()
 	}
+	d.isRepeated = d.isPresent
 	d.n, d.isPresent, d.isFile, d.invalidErr = 0, true, isFile, nil
 	d.held = d.held[:0]
 	if d.store != nil {

@@ -47,6 +47,9 @@ func (d *Data) CheckInput() error {
 	if !d.isPresent {
 		return d.missingError(errNoInput)
 	}
+	if d.isRepeated {
+		return jobs.Invalid("body", "data", "value_error.repeated", "is given more than once, but a job has one input; submit a job for each")
+	}
 	return d.invalidErr
 }
 
