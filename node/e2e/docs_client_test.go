@@ -75,6 +75,8 @@ func TestDocs_goClientExampleRuns(t *testing.T) {
 	}, func(stored int) bool { return stored == 2 })
 	checkStopsCleanly("submitter", waiting)
 
+	checkSecondSignalEndsWorker(t, dir, codeBlock(page, "go"), nodes)
+
 	for right, wrong := range map[string]string{
 		"c, GreetArgs{Name:":    "c, struct{ To string }{To:",
 		"fmt.Println(greeting)": "var _ int = greeting; fmt.Println()",
@@ -87,4 +89,23 @@ func TestDocs_goClientExampleRuns(t *testing.T) {
 			t.Errorf("with %q: got %q, want a type error", wrong, out)
 		}
 	}
+}
+
+// checkSecondSignalEndsWorker builds the program in dir with a handler that never returns. A job must be queued.
+func checkSecondSignalEndsWorker(t *testing.T, dir, program, nodes string) {
+	t.Helper()
+	program = strings.Replace(program, `return "Hello, " + args.Name, nil`, `fmt.Println("started"); select {}`, 1)
+	harness.WriteText(t, filepath.Join(dir, "main.go"), program)
+	harness.OutputIn(t, dir, "go build .")
+
+	worker := harness.Launch(t, "blocked worker", "env", nodes, filepath.Join(dir, "example"))
+	jobstest.Await(t, worker.Out.String, func(out string) bool { return out == "started\n" })
+
+	harness.Poll(t, harness.DownTimeout, "a further signal ends the worker", func() string {
+		if !worker.Running() {
+			return ""
+		}
+		worker.Signal(syscall.SIGTERM)
+		return "it runs"
+	})
 }

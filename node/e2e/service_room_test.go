@@ -58,7 +58,7 @@ func newSmallPair(t *testing.T, mountOptions string, flags ...string) *smallPair
 	var worker sync.WaitGroup
 	t.Cleanup(worker.Wait)
 	worker.Go(func() {
-		opt := client.ServeOptions{Concurrency: 50, Lease: 10 * time.Second, Log: slog.New(slog.DiscardHandler)}
+		opt := client.ServeOptions{Concurrency: 50, Lease: 10 * time.Second, ShutdownTimeout: -1, Log: slog.New(slog.DiscardHandler)}
 		err := p.clients["operator"].Serve(t.Context(), "x", opt, func(_ context.Context, input io.Reader, _ client.Leased) (io.Reader, error) {
 			var size int64
 			_, err := fmt.Fscan(input, &size)

@@ -30,7 +30,7 @@ func ExampleClient_Serve() {
 		}
 	})
 
-	options := client.ServeOptions{Concurrency: 50, ShutdownTimeout: 25 * time.Second}
+	options := client.ServeOptions{Concurrency: 50}
 	err := c.Serve(ctx, "greet", options, func(_ context.Context, input io.Reader, _ client.Leased) (io.Reader, error) {
 		name, err := io.ReadAll(input)
 		if err != nil {
@@ -113,7 +113,7 @@ func ExampleClient_ServeKinds() {
 			return nil, nil
 		},
 	}
-	if err := c.ServeKinds(ctx, handlers, client.ServeOptions{Concurrency: 1, ShutdownTimeout: time.Minute}); err != nil {
+	if err := c.ServeKinds(ctx, handlers, client.ServeOptions{Concurrency: 1}); err != nil {
 		log.Fatal(err)
 	}
 	// Output:
@@ -201,7 +201,10 @@ func ExampleLeased_Progress() {
 	defer worker.Wait()
 	defer shutDown()
 	worker.Go(func() {
-		options := client.ServeOptions{Lease: time.Second} // renewed after a third of that
+		options := client.ServeOptions{
+			Lease:           time.Second, // renewed after a third of that
+			ShutdownTimeout: -1,          // cancels the handler at once
+		}
 		err := c.Serve(ctx, "encode", options, func(ctx context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
 			if err := job.Progress(0.4); err != nil {
 				return nil, err

@@ -19,6 +19,8 @@ import (
 )
 
 const (
+	// defaultShutdownTimeout ends before the 30 s after which Kubernetes kills a process.
+	defaultShutdownTimeout = 25 * time.Second
 	// minPollWait bounds the rate of requests of an idle pool that polls one kind at a time.
 	minPollWait = 50 * time.Millisecond
 	// leaseGrace is how long a stopping pool waits for the response to a lease request that will probably return jobs.
@@ -45,6 +47,7 @@ type ServeOptions struct {
 	Lease       time.Duration // how long the jobs of a dead worker stay leased; 0 means jobs.DefaultTaskLease
 	Has         Needs         // resources available to each job; zero fields mean no limit
 	// ShutdownTimeout is how long running handlers may continue after the context of Serve has ended.
+	// 0 means 25 s, and a negative value cancels their contexts at once.
 	ShutdownTimeout time.Duration
 	// Log receives each failed attempt, as an error if the job has failed permanently and otherwise as a warning. It also
 	// receives a warning when an outage begins or ends. nil means slog.Default.
@@ -91,6 +94,7 @@ func (c *Client) ServeKinds(ctx context.Context, handlers map[string]Handler, o 
 		return serveWorker(ctx, socket, handlers, o)
 	}
 	o.Lease = cmp.Or(o.Lease, jobs.DefaultTaskLease)
+	o.ShutdownTimeout = cmp.Or(o.ShutdownTimeout, defaultShutdownTimeout)
 
 	// Each context bounds one activity: leasing the requests for jobs, running the handlers, and background the
 	// renewal of leases. abandoned is done once the pool has given up on its stuck handlers.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/node/nodetest"
@@ -272,4 +273,41 @@ func TestServe_cancellationAndShutdown(t *testing.T) {
 		stop()
 		awaitView(t, c, hangs, func(v jobs.View) bool { return v.State() == jobs.StateQueued })
 	})
+}
+
+func TestServe_runningJobsGetTheShutdownTimeout(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		timeout, work time.Duration
+		wantRun       time.Duration // after the stop
+		wantState     jobs.State
+	}{
+		"default, short job": {0, 24 * time.Second, 24 * time.Second, jobs.StateCompleted},
+		"default, long job":  {0, time.Hour, 25 * time.Second, jobs.StateQueued},
+		"negative":           {-1, time.Second, 0, jobs.StateQueued},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, c *client.Client) {
+				started := make(chan struct{})
+				var ran time.Duration
+				stop := startServe(t, c, client.ServeOptions{ShutdownTimeout: tc.timeout}, func(ctx context.Context, _ io.Reader, _ client.Leased) (io.Reader, error) {
+					start := time.Now()
+					close(started)
+					err := ctxtime.Sleep(ctx, tc.work)
+					ran = time.Since(start)
+					return nil, err
+				})
+
+				id := submitToK(t, c, client.Task{})
+				<-started
+				stop()
+
+				v, err := c.Job(t.Context(), id, 0)
+				jobstest.Check(t, err)
+				if ran.Round(time.Second) != tc.wantRun || v.State() != tc.wantState {
+					t.Errorf("the handler ran for %s and its job is %s, want %s and %s", ran, v.State(), tc.wantRun, tc.wantState)
+				}
+			})
+		})
+	}
 }

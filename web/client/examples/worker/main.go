@@ -47,5 +47,5 @@ func serve(kind string) error {
 		CAFile: os.Getenv("WORKMANAGER_CA"),
 	}
 	defer nodes.Close()
-	return nodes.Serve(ctx, kind, client.ServeOptions{Lease: 10 * time.Second, ShutdownTimeout: 25 * time.Second}, work)
+	return nodes.Serve(ctx, kind, client.ServeOptions{Lease: 10 * time.Second}, work)
 }
