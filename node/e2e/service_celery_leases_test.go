@@ -13,5 +13,5 @@ func TestCelery_blockedWorkerKeepsItsLeasesAndAbandonedTaskFails(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_leases")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_BINARY="+harness.Binary).unittest("test_leases")
 }

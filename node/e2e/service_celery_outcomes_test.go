@@ -16,6 +16,13 @@ func TestCelery_jobStateIsTaskOutcome(t *testing.T) {
 	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_outcomes")
 }
 
+func TestCelery_waitsForItsResultBackendButNotForALastingError(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_backend")
+}
+
 func TestCelery_revokesAndPings(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -117,20 +117,27 @@ class Dispatcher:
         delivery.checked_at = time.monotonic()
         self._loop.call_soon(proceed)
 
-    def _check_early(self, delivery: Delivery, eta: datetime, proceed: Callable[[], None]) -> None:
-        """Learn whether a revocation or `job reschedule` made a job due, and then call proceed on the loop."""
-        job, task_id = delivery.job, delivery.envelope.task_id
-        try:
-            is_revoked = results.is_revoked(self._controller.app, task_id)
-        except Exception as error:  # each backend has its own classes
-            left = (eta - datetime.now(timezone.utc)).total_seconds()
-            log.warning(private.log_template(job, "snoozing, since the result backend fails: %r"), job.id, error)
-            private.begin(job)  # or the job would be released without a delay
-            raise workmanager.Snooze(min(job.attempt, _MAX_SNOOZE, left)) from error
+    def _check_delayed(self, delivery: Delivery, eta: datetime, proceed: Callable[[], None]) -> None:
+        """Tell Celery if a delayed task's state is REVOKED, and then call proceed on the loop.
 
-        # Other workers go by the record, since the state may be that of an earlier task with this ID.
-        if is_revoked and _is_foreign(job):
-            self._loop.call_soon(partial(self._controller.add_revoked, task_id))
+        The worker may not see the revoker's record. Before the eta, a revocation may be what made the job due.
+        """
+        job, envelope = delivery.job, delivery.envelope
+        is_early = datetime.now(timezone.utc) < eta
+        revoked_at = None
+        try:
+            revoked_at = results.revoked_at(self._controller.app, envelope.task_id)
+        except Exception as error:  # each backend has its own classes
+            if is_early:
+                left = (eta - datetime.now(timezone.utc)).total_seconds()
+                log.warning(private.log_template(job, "snoozing, since the result backend fails: %r"), job.id, error)
+                private.begin(job)  # or the job would be released without a delay
+                raise workmanager.Snooze(min(job.attempt, _MAX_SNOOZE, left)) from error
+            log.warning(private.log_template(job, "cannot read whether its task is revoked: %r"), job.id, error)
+
+        # An older state may be that of an earlier task with this ID, but a foreign job has no record to go by.
+        if revoked_at and (revoked_at >= envelope.sent_at or (is_early and _is_foreign(job))):
+            self._loop.call_soon(partial(self._controller.add_revoked, envelope.task_id))
         self._loop.call_soon(proceed)
 
     def _insist(self, job: workmanager.Attempt, action: str, request: Callable[[], _Result]) -> _Result:
@@ -205,8 +212,8 @@ class Dispatcher:
             delivery.checked_at = delivery.leased.checked_at
 
         proceed = partial(self._after_check, delivery, partial(self._deliver, delivery))
-        if eta := delivery.envelope.early_for:
-            _continue_in_thread(delivery, partial(self._check_early, delivery, eta, proceed))
+        if eta := delivery.envelope.eta:
+            _continue_in_thread(delivery, partial(self._check_delayed, delivery, eta, proceed))
         else:
             proceed()
 
@@ -244,7 +251,7 @@ class Dispatcher:
         """Report whether the result backend has a success. Celery announces no request for a revoked task."""
         try:
             task = self._controller.app.tasks[envelope.payload["headers"]["task"]]
-            return bool(results.read_state(task.backend, envelope.task_id) == states.SUCCESS)
+            return bool(results.read_meta(task.backend, envelope.task_id)["status"] == states.SUCCESS)
         except Exception:  # the task is unknown, or its backend is down
             return False
 
@@ -354,9 +361,9 @@ def _continue_in_thread(delivery: Delivery, step: Callable[[], None]) -> None:
 def _is_foreign(job: workmanager.Attempt) -> bool:
     """Report whether a job is another client's. Every task has a label, which a token with --serves does not get.
 
-    The worker cannot see that client's revocations, so it discards the task only if it finds REVOKED before the
-    task's eta. Otherwise, as after a rollback, the task runs at its time. It runs at once if the worker lacks the
-    sender's result backend, if the result was forgotten, or if an operator sent the task and postponed its job.
+    The worker cannot see that client's revocations, so it discards the task only if it is delayed and has the
+    state REVOKED. Otherwise, as after a rollback, the task runs at its time. It runs at once if the worker lacks the
+    sender's result backend, or if the result was forgotten.
     """
     return not job.label and not job.name.startswith(lost.CLEANUP_PREFIX)
 

@@ -1,4 +1,4 @@
-"""Ends the results of abandoned jobs: those that a node has failed because their workers were lost.
+"""Ends the results of abandoned jobs: those that a node has failed because their workers were lost or crashed.
 
 Every worker submits a cleanup job to the kind of each abandoned job. Its key makes these one job, and its lease
 chooses the worker that stores the failure. It has no copy of the message, which an older worker would run.
@@ -24,9 +24,10 @@ log = logging.getLogger("workmanager.celery")
 
 CLEANUP_PREFIX = "failure of "  # begins the name of a cleanup job
 _HINT = "the job may be killing its worker"  # LossHint in jobs/attempts.go
+_CRASH = "the handler process crashed"  # errCrashed in node/worker/handler
 _INTERVAL = 30.0  # seconds between looks, on average
 _RELIST_INTERVAL = 600.0  # seconds; the last list may have come from a node that was behind
-_MAX_AGE = timedelta(days=7)  # for which a node keeps a failed job's input by default
+_MAX_AGE = timedelta(days=7)  # by default, a node keeps a failed job's input for at least this long
 
 
 def watch(kinds: Callable[[], Collection[str]], stop: threading.Event) -> None:
@@ -40,7 +41,7 @@ def _watch(kinds: Callable[[], Collection[str]], stop: threading.Event) -> None:
     has_warned = False
     while not stop.is_set():
         try:
-            failures = private.request(clients.current(), "GET", "/v1/failures", {"error": _HINT})["failures"]
+            failures = _list_failures(_HINT) + _list_failures(_CRASH)
             own_kinds = set(kinds())
             summary = failures, own_kinds, time.monotonic() // _RELIST_INTERVAL
             if failures and summary != last_summary:
@@ -53,11 +54,16 @@ def _watch(kinds: Callable[[], Collection[str]], stop: threading.Event) -> None:
         stop.wait(_INTERVAL * random.uniform(0.8, 1.2))
 
 
+def _list_failures(error: str) -> list[object]:
+    return list(private.request(clients.current(), "GET", "/v1/failures", {"error": error})["failures"])
+
+
 def _submit_missing(kinds: set[str], submitted: set[bytes]) -> set[bytes]:
     """Submit the cleanup jobs whose inputs are not in submitted. Return the inputs of all."""
     oldest = datetime.now(timezone.utc) - _MAX_AGE
     inputs = set()
-    for job in clients.current().jobs(state="failed", error=_HINT):
+    failed = (job for error in (_HINT, _CRASH) for job in clients.current().jobs(state="failed", error=error))
+    for job in failed:
         if job["kind"] in kinds and _is_abandoned(job) and isoparse(job["finished_at"]) > oldest:
             if _cleanup_input(job) not in submitted:
                 _submit_cleanup(job)
@@ -66,8 +72,8 @@ def _submit_missing(kinds: set[str], submitted: set[bytes]) -> set[bytes]:
 
 
 def _is_abandoned(job: workmanager.Job) -> bool:
-    # A task's own error may quote the hint, but begins with a class.
-    return job["state"] == "failed" and bool(re.fullmatch(rf"\d.*; {_HINT}", job.get("error", "")))
+    # A task's own error may quote either text, but begins with a class.
+    return job["state"] == "failed" and bool(re.match(rf"\d.*; {_HINT}$|{_CRASH}: ", job.get("error", "")))
 
 
 def _cleanup_input(job: workmanager.Job) -> bytes:

@@ -34,8 +34,8 @@ class Envelope(NamedTuple):
     sent_at: datetime
     tag: str
     """The payload's delivery tag, which no other delivery has."""
-    early_for: datetime | None = None
-    """The task's eta, if the job was rescheduled and is due before that."""
+    eta: datetime | None = None
+    """The time of a delayed task. A job that was rescheduled may be due before that."""
 
 
 def kind_of(queue: str) -> str:
@@ -128,12 +128,10 @@ def decode(job: workmanager.Attempt) -> Envelope:
         properties["delivery_tag"] = tag
         properties["delivery_info"]["redelivered"] = job.attempt > 1
 
-        early_for = None
-        if headers.get("eta"):
-            eta, now = _parse_time(headers["eta"]), datetime.now(timezone.utc)
-            early_for = eta if now < eta else None
-            headers["eta"] = min(eta, now).isoformat()  # the job is due, so Celery must not hold it
-        return Envelope(payload, str(headers["id"]), _parse_time(payload.pop("sent_at")), tag, early_for)
+        eta = _parse_time(headers["eta"]) if headers.get("eta") else None
+        if eta:  # the job is due, so Celery must not hold it
+            headers["eta"] = min(eta, datetime.now(timezone.utc)).isoformat()
+        return Envelope(payload, str(headers["id"]), _parse_time(payload.pop("sent_at")), tag, eta)
     except (ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         problem = f"{type(error).__name__}: {error}"
         raise ValueError(f"the input is not a Celery message ({problem}); send tasks through Celery") from error

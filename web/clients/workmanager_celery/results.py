@@ -8,19 +8,23 @@ import logging
 import os
 import threading
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future
+from datetime import datetime, timezone
 from queue import Queue
-from typing import Any
+from typing import Any, TypeVar
 
 from celery import Celery, current_app, states
 from celery.backends.base import DisabledBackend
+from dateutil.parser import isoparse
 
 from . import clients
 
 log = logging.getLogger("workmanager.celery")
 
 _TIMEOUT = 5  # seconds without progress after which the remaining tasks are skipped
+
+_Result = TypeVar("_Result")
 
 
 def defer_to_commit(function: Callable[[], None]) -> bool:
@@ -30,7 +34,7 @@ def defer_to_commit(function: Callable[[], None]) -> bool:
     """
     app, connection = _sending_app(), None
     with contextlib.suppress(Exception):  # store_revoked logs it
-        connection = _django_connection(app.backend) if _is_django(app) else None
+        connection = django_connection(app.backend) if _is_django(app) else None
     if not (connection and connection.in_atomic_block):
         return False
 
@@ -67,27 +71,44 @@ def store_revoked(task_ids: Collection[str]) -> set[str]:
     return stored
 
 
-def is_revoked(app: Celery, task_id: str) -> bool:
-    """Report whether store_revoked has stored the task's state. Raise if the backend fails or is silent."""
-    return _call(app, lambda: read_state(app.backend, task_id) == states.REVOKED)
+def revoked_at(app: Celery, task_id: str) -> datetime | None:
+    """Return when a task's state became REVOKED, if it is. Raise if the backend fails or is silent."""
+
+    def read() -> datetime | None:
+        meta = read_meta(app.backend, task_id)
+        return _stored_at(app.backend, meta) if meta["status"] == states.REVOKED else None
+
+    return _call(app, read)
 
 
-def read_state(backend: Any, task_id: str) -> str:
-    """Return a task's state in a worker. Without a backend it is PENDING."""
+def read_meta(backend: Any, task_id: str) -> Mapping[str, Any]:
+    """Return a task's status and date_done in a worker. Without a backend it is PENDING."""
     if isinstance(backend, DisabledBackend):
-        return str(states.PENDING)
-    connection = _django_connection(backend)
+        return {"status": states.PENDING}
+    connection = django_connection(backend)
 
     def read() -> Any:
         if hasattr(backend, "TaskModel"):  # the backend itself might read a replica that is behind
-            return backend.TaskModel.objects.db_manager(connection.alias).get_task(task_id).status
-        return backend.get_state(task_id)
+            return backend.TaskModel.objects.db_manager(connection.alias).get_task(task_id).as_dict()
+        return backend.get_task_meta(task_id)
 
     if connection:
         with contextlib.suppress(Exception):
-            return str(read())
+            return dict(read())
         connection.close()  # the database may have closed it, and Celery reconnects only around a task
-    return str(read())
+    return dict(read())
+
+
+def _stored_at(backend: Any, meta: Mapping[str, Any]) -> datetime:
+    """Return date_done with its zone, which a database may have dropped."""
+    stored = meta.get("date_done") or datetime(1970, 1, 1, tzinfo=timezone.utc)  # a backend need not keep it
+    moment: datetime = isoparse(stored) if isinstance(stored, str) else stored
+    if moment.tzinfo or hasattr(backend, "TaskModel"):  # without USE_TZ, Django stores the local time
+        return moment.astimezone()
+
+    # SQLAlchemy gets the application's time. PostgreSQL converts it to its own zone, which is usually UTC.
+    is_unconverted = hasattr(backend, "task_cls") and not backend.url.startswith("postgres")
+    return moment.replace(tzinfo=backend.app.timezone if is_unconverted else timezone.utc)
 
 
 def _sending_app() -> Celery:
@@ -100,7 +121,7 @@ def _is_django(app: Celery) -> bool:
     return str(app.backend_cls or app.conf.result_backend).startswith("django")
 
 
-def _django_connection(backend: Any) -> Any:
+def django_connection(backend: Any) -> Any:
     """Return the thread's connection for the writes of django-db, or of django-cache on a database. Else None."""
     cache = getattr(backend, "cache_backend", None)
     model = getattr(backend, "TaskModel", None) or getattr(cache, "cache_model_class", None)
@@ -115,7 +136,7 @@ def _django_connection(backend: Any) -> Any:
 def _store(app: Celery, task_id: str) -> bool:
     if isinstance(app.backend, DisabledBackend):
         return False
-    connection = _django_connection(app.backend)
+    connection = django_connection(app.backend)
     if connection and not connection.get_autocommit():
         raise RuntimeError("Django's autocommit is off; revoke in transaction.atomic, or outside a transaction")
 
@@ -130,12 +151,12 @@ def _store(app: Celery, task_id: str) -> bool:
     return True
 
 
-def _call(app: Celery, function: Callable[[], bool]) -> bool:
+def _call(app: Celery, function: Callable[[], _Result]) -> _Result:
     """Call a function that uses app.backend, with a timeout. Even reading that attribute may connect."""
     if not (app.backend_cls or app.conf.result_backend):
         return function()
 
-    future: Future[bool] = Future()
+    future: Future[_Result] = Future()
     calls = _start_thread(os.getpid())
     calls.put((future, function))
     try:

@@ -1,6 +1,6 @@
 """The settings of Celery that a worker refuses, or warns about, when it starts.
 
-Only a setting that would lose a task or hang is refused.
+Only a setting that would lose a task, reverse priorities or hang is refused.
 """
 
 from __future__ import annotations
@@ -32,6 +32,11 @@ def refusals(controller: Controller) -> list[str]:
         messages.append(
             "workmanager does not support the result backend rpc://, which sends results through the broker; "
             "set result_backend to a database or Redis"
+        )
+    if "priority_steps" in (app.conf.broker_transport_options or {}) and any(map(max_priority, queues.values())):
+        messages.append(
+            "workmanager runs the largest priority first if a queue has a maximum, as with task_queue_max_priority, "
+            "but Redis's priority_steps means the smallest; remove the maximum to keep Redis's order, or priority_steps"
         )
     if app.conf.task_protocol == 1:
         messages.append("workmanager does not support task_protocol=1; remove the setting, to use protocol 2")
@@ -81,9 +86,18 @@ def warnings(controller: Controller) -> list[str]:
     return messages
 
 
+def backend_class(app: Celery) -> object:
+    """Return the class of the result backend, or its factory. Unlike app.backend, this never connects."""
+    return backends.by_url(app.backend_cls or app.conf.result_backend, app.loader)[0]
+
+
 def _has_rpc_results(app: Celery) -> bool:
-    backend_class, _ = backends.by_url(app.backend_cls or app.conf.result_backend, app.loader)  # does not connect
-    return isinstance(backend_class, type) and issubclass(backend_class, RPCBackend)
+    cls = backend_class(app)
+    return isinstance(cls, type) and issubclass(cls, RPCBackend)
+
+
+def max_priority(queue: Any) -> int | None:
+    return int(queue.max_priority or (queue.queue_arguments or {}).get("x-max-priority") or 0) or None
 
 
 def is_broadcast(queue: Queue) -> bool:

@@ -18,7 +18,7 @@ from kombu.transport import virtual
 from kombu.transport.base import to_rabbitmq_queue_arguments
 from kombu.utils.url import maybe_sanitize_url
 
-from . import broadcast, channels, clients, groups, messages, private
+from . import broadcast, channels, clients, groups, messages, private, settings
 from .clients import URL
 from .loop import Loop
 
@@ -192,7 +192,7 @@ class Channel(virtual.Channel):
     def _max_priority(self, name: str, configured: list[Any]) -> int | None:
         for queue in configured:
             if queue.name == name:
-                return int(queue.max_priority or (queue.queue_arguments or {}).get("x-max-priority") or 0) or None
+                return settings.max_priority(queue)
         declared: int | None = self.connection.max_priorities.get(name)
         return declared
 

@@ -204,8 +204,10 @@ class WorkerTest(unittest.TestCase):
         stack = contextlib.ExitStack()
         cls.addClassCleanup(stack.close)
         service = {"WORKMANAGER_TOKEN": os.environ["SITE_TOKEN_SERVICE"], "SITE_REPLICA": "replica"}
+        cls.workers = {}
         for queue, env in ("own", {}), ("service", service):
-            stack.enter_context(support.worker("test_django", "-c", "1", "-Q", queue, "-n", f"{queue}@test", env=env))
+            worker = support.worker("test_django", "-c", "1", "-Q", queue, "-n", f"{queue}@test", env=env)
+            cls.workers[queue] = stack.enter_context(worker)
 
     def assert_ends(self, task: Any, runs: int) -> None:
         self.assertIn(client.wait(job_of(task), 60)["state"], ("completed", "cancelled"))
@@ -295,6 +297,13 @@ class WorkerTest(unittest.TestCase):
             self.assert_ends(task, runs=1)
         self.assertGreaterEqual(datetime.fromisoformat(job_of(task)["finished_at"]), eta)
 
+    def test_result_outlasts_an_outage_of_the_database(self) -> None:
+        with failing_backend():
+            task = send("own", countdown=None)
+            support.wait_for(lambda: f"task {task.id}: cannot store its state" in self.workers["own"].log())
+        self.assert_ends(task, runs=1)
+        self.assertEqual(task.state, "SUCCESS")
+
     def test_worker_without_a_backend_never_snoozes(self) -> None:
         task = send("bare")
         client.reschedule(job_of(task))
@@ -310,6 +319,6 @@ class SnoozeTest(unittest.TestCase):
             job = workmanager.Attempt("id", "name", attempt, [], None)
             delivery = mock.Mock(job=job, **{"envelope.task_id": "id"})
             with failing_backend(), self.assertLogs("workmanager.celery"), self.assertRaises(workmanager.Snooze) as got:
-                Dispatcher._check_early(mock.Mock(**{"_controller.app": app}), delivery, eta, mock.Mock())
+                Dispatcher._check_delayed(mock.Mock(**{"_controller.app": app}), delivery, eta, mock.Mock())
             self.assertLessEqual(got.exception.delay, want)
             self.assertGreaterEqual(got.exception.delay, min(want, (eta - datetime.now(timezone.utc)).total_seconds()))

@@ -49,6 +49,13 @@ def late(self: Any, *_: object) -> str:
     return "done"
 
 
+@app.task(bind=True, name="crash")
+def crash(self: Any) -> None:
+    """Kill the main process, if the pool has no other."""
+    support.record("run", self.request.id)
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
 @app.task(name="errback")
 def errback(request: Any, error: BaseException, traceback: Any) -> None:
     support.record("errback", request.id, error=type(error).__name__)
@@ -307,6 +314,19 @@ class Abandoned(unittest.TestCase):
         self.assertEqual((count(first.id, "run"), count(first.id, "errback")), (1, 1))
         self.assertEqual(cleanups(job), ["completed"])
 
+    def test_crash_of_a_handler_process_fails_the_result(self) -> None:
+        queue = new_queue()
+        task = crash.apply_async(queue=queue, link_error=errback.s())
+
+        prefix = [os.environ["SITE_BINARY"], "worker", "--handlers", "-j", "1", "--"]
+        with support.worker("test_leases", "-Q", queue, "-P", "solo", prefix=prefix):
+            job = client.wait(job_of(task.id), 180)
+            self.assertRegex(job["error"], "^the handler process crashed")
+            support.wait_for(lambda: cleanups(job) == ["completed"], 120)
+
+        self.assertIsInstance(task.result, WorkerLostError)
+        self.assertEqual((count(task.id, "run"), count(task.id, "errback")), (2, 1))
+
     def test_stored_success_stays_and_stale_cleanup_does_nothing(self) -> None:
         queues = [new_queue() for _ in range(3)]
         succeeded, revoked, retried = (late.apply_async(queue=queue, link_error=errback.s()) for queue in queues)
@@ -337,6 +357,8 @@ class Abandoned(unittest.TestCase):
             ("5 workers were lost while running this job; the job may be killing its worker", True),
             ("10 attempts were lost, on 1 worker; the job may be killing its worker", True),
             ("JobFailed: 5 workers were lost while running this job; the job may be killing its worker", False),
+            ("the handler process crashed: exit 1: MemoryError", True),
+            ("JobFailed: the handler process crashed: exit 1", False),
         ]:
             with self.subTest(error):
                 self.assertEqual(lost._is_abandoned({"state": "failed", "error": error}), expected)

@@ -72,6 +72,14 @@ class Settings(unittest.TestCase):
     def test_protocol_1_is_refused(self):
         self.assert_refused("task_protocol=1", conf={"task_protocol": 1})
 
+    def test_maximum_priority_is_refused_only_beside_priority_steps(self):
+        steps = {"broker_transport_options": {"priority_steps": list(range(10))}}
+        self.assertEqual(self.warnings(conf=steps), [])
+
+        for maximum in {"task_queue_max_priority": 9}, {"task_queues": [Queue("mail", max_priority=9)]}:
+            self.assert_refused("task_queue_max_priority", "priority_steps", conf=maximum | steps)
+            self.assertEqual(self.warnings(conf=maximum), [])
+
     def test_custom_strategy_is_refused(self):
         for strategy in (custom_strategy, "test_settings:custom_strategy"):
             self.assert_refused("Strategy", "other.task", task={"Strategy": strategy})

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import unittest
+from datetime import datetime, timezone
 from typing import Any
 from unittest import mock
 
 import support
 import workmanager
 from celery import chord, uuid
-from workmanager_celery import clients
+from workmanager_celery import clients, results
+
+ZONES = "UTC", "Asia/Tokyo", "America/New_York"
 
 app = support.make_app("test_tokens")
 client = workmanager.Client()
@@ -42,10 +46,28 @@ class TokensTest(unittest.TestCase):
         task.revoke()
         self.assertEqual((job_of(task.id)["state"], job_of(task.id).get("delayed")), ("queued", None))
 
-    def test_other_client_only_stores_the_state(self) -> None:
-        task = nothing.apply_async(queue="unread", countdown=86400)
-        revoke_as("SERVICE", task.id)
-        self.assertEqual((job_of(task.id)["delayed"], task.state), ("scheduled", "REVOKED"))
+    def test_delayed_task_obeys_another_clients_revocation_unless_that_is_older(self) -> None:
+        reused_id = uuid()
+        revoke_as("SERVICE", reused_id)
+        reused = nothing.apply_async(queue="other", countdown=0.01, task_id=reused_id)
+        due, early = (nothing.apply_async(queue="other", countdown=delay) for delay in (0.01, 86400))
+        revoke_as("SERVICE", due.id, early.id)
+        self.assertEqual((job_of(early.id)["delayed"], early.state), ("scheduled", "REVOKED"))
+        client.reschedule(job_of(early.id))
+
+        with support.worker("test_tokens", "-c", "1", "-Q", "other"):
+            outcomes = [(client.wait(job_of(task.id), 60)["state"], task.state) for task in (due, early, reused)]
+        self.assertEqual(outcomes, [("cancelled", "REVOKED")] * 2 + [("completed", "SUCCESS")])
+
+    def test_time_of_a_revocation_is_read_in_any_zone(self) -> None:
+        for backend, zone in itertools.product((app.conf.result_backend, "cache+memory://"), ZONES):
+            with self.subTest(backend=backend, zone=zone):
+                other, task_id = support.make_app("other", result_backend=backend, timezone=zone), uuid()
+                self.addCleanup(app.set_current)
+
+                before = datetime.now(timezone.utc)
+                other.backend.mark_as_revoked(task_id)
+                self.assertTrue(before <= results.revoked_at(other, task_id) <= datetime.now(timezone.utc))
 
     def test_serving_worker_discards_revoked_and_expired_tasks(self) -> None:
         member = nothing.si().set(task_id=uuid(), countdown=86400)
