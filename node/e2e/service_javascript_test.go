@@ -32,6 +32,13 @@ func TestClients_javaScriptDurations(t *testing.T) {
 	runJavaScriptTests(t, "client_durations.test.mjs")
 }
 
+// TestClients_javaScriptValues runs the tests of JSON values, empty keys and empty filters.
+func TestClients_javaScriptValues(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	runJavaScriptTests(t, "client_values.test.mjs")
+}
+
 // runJavaScriptTests runs a file of testdata/clients against a new node.
 func runJavaScriptTests(t *testing.T, file string) {
 	t.Helper()

@@ -10,8 +10,8 @@ var javaScript = language{
 	dir:    clientsDir + "/source/javascript",
 	output: "workmanager.mjs",
 	modules: []string{
-		"models", "errors", "encoding", "options", "signals", "transport", "follow_ups", "batching", "bulk", "execution",
-		"leasing", "worker", "handler_process", "client", "fake", "index",
+		"models", "errors", "encoding", "values", "options", "signals", "transport", "follow_ups", "batching", "bulk",
+		"execution", "leasing", "worker", "handler_process", "client", "fake", "index",
 	},
 	comment:     "//",
 	separator:   "\n",

@@ -561,7 +561,7 @@ function warnOnStderr(message) {
 }
 
 // ---- web/clients/source/javascript/encoding.mjs
-// Converts inputs, durations, times and paths to and from their form in the API.
+// Converts durations, times and paths to and from their form in the API.
 
 /** @type {Record<string, number>} */
 const UNITS = { ns: 1e-9, us: 1e-6, µs: 1e-6, ms: 0.001, s: 1, m: 60, h: 3600, d: 86400, w: 604800 };
@@ -620,27 +620,6 @@ function optionSeconds(name, value, { fallback, warn, isSent = false }) {
 }
 
 /**
- * Returns an input or output as bytes, with its media type.
- * @param {unknown} value
- * @returns {Promise<{body: Buffer, type: string}>}
- */
-async function encode(value) {
-  const type = "application/octet-stream";
-  if (value === undefined || value === null) return { body: Buffer.alloc(0), type };
-  if (typeof value === "string") return { body: Buffer.from(value), type: "text/plain; charset=utf-8" };
-  if (value instanceof Blob) return { body: Buffer.from(await value.arrayBuffer()), type: value.type || type };
-  if (types.isAnyArrayBuffer(value)) return { body: Buffer.from(value), type };
-  if (ArrayBuffer.isView(value)) return { body: Buffer.from(value.buffer, value.byteOffset, value.byteLength), type };
-  // JSON would silently lose the contents of these.
-  const isOpaque = types.isPromise(value) || types.isMap(value) || types.isSet(value) || Symbol.asyncIterator in Object(value);
-  const json = isOpaque ? undefined : JSON.stringify(value);
-  if (json === undefined) {
-    throw new TypeError(`cannot encode a ${Object(value).constructor?.name}; give bytes, text or a JSON value`);
-  }
-  return { body: Buffer.from(json), type: "application/json" };
-}
-
-/**
  * Returns the seconds of a delay in any form that a node accepts, such as "1d12h", or throws.
  * @param {Duration} delay
  * @param {string} [name] The option's name, for the error.
@@ -690,6 +669,161 @@ function now() {
  */
 function sleep(seconds, signal) {
   return timer(seconds * 1000, undefined, { signal });
+}
+
+// ---- web/clients/source/javascript/values.mjs
+// Encodes data and results, and parses a handler's input.
+
+const MAX_PLAIN_DEPTH = 32; // ends the walk of a cycle
+
+/** Begins a string that stands for a number's text, which JSON of Node.js 18 and 20 can neither write nor read. */
+const NUMBER_MARK = `${randomUUID()}:`;
+const MARKED_NUMBER = new RegExp(`"${NUMBER_MARK}([^"]+)"`, "g");
+
+/**
+ * Returns an input or output as bytes, with its media type.
+ * @param {unknown} value
+ * @param {(value: unknown) => string | undefined} [toJSON]
+ * @returns {Promise<{body: Buffer, type: string}>}
+ */
+async function encode(value, toJSON = dataToJSON) {
+  const type = "application/octet-stream";
+  if (value === undefined || value === null) return { body: Buffer.alloc(0), type };
+  if (typeof value === "string") return { body: Buffer.from(value), type: "text/plain; charset=utf-8" };
+  if (value instanceof Blob) return { body: Buffer.from(await value.arrayBuffer()), type: value.type || type };
+  if (types.isAnyArrayBuffer(value)) return { body: Buffer.from(value), type };
+  if (ArrayBuffer.isView(value)) return { body: Buffer.from(value.buffer, value.byteOffset, value.byteLength), type };
+
+  const isStream = Symbol.asyncIterator in Object(value);
+  const json = isStream ? undefined : toJSON(value);
+  if (json === undefined) {
+    throw new TypeError(`cannot encode a ${Object(value).constructor?.name}; give bytes, text or a JSON value`);
+  }
+  return { body: Buffer.from(json), type: "application/json" };
+}
+
+/**
+ * Returns the JSON of a submit's data. It throws if that would lose a member.
+ * @param {unknown} data
+ */
+function dataToJSON(data) {
+  return stringifyValue(data, convertObject, (name, key) => {
+    const member = key === "" ? "" : ` in the member ${inspect(key)}`;
+    throw new TypeError(`cannot encode ${name}${member}; give bytes, text or a JSON value`);
+  });
+}
+
+/**
+ * Returns the JSON of a result. A member that has no form gets its name, since the job's work is done.
+ * @param {unknown} result
+ */
+function resultToJSON(result) {
+  try {
+    return stringifyValue(result, convertObject, (name) => name);
+  } catch {
+    // A Map or Set may close a cycle, so name those too.
+    return stringifyValue(result, (object) => object, (name) => name);
+  }
+}
+
+/**
+ * Like JSON.stringify, but no value changes silently.
+ * @param {unknown} root
+ * @param {(object: object) => unknown} convert Returns what to encode in place of an object.
+ * @param {(name: string, key: string) => string} onLoss Does the same for a value that has no form.
+ * @returns {string | undefined}
+ */
+function stringifyValue(root, convert, onLoss) {
+  if (isPlainJSON(root, MAX_PLAIN_DEPTH)) return JSON.stringify(root); // a replacer is several times slower
+
+  const json = JSON.stringify(root, function (key, member) {
+    if (member === null) return types.isDate(this[key]) ? onLoss("Invalid Date", key) : null;
+
+    const value = typeof member === "object" ? convert(member) : member;
+    const name = nameIfLost(value);
+    if (name !== undefined) return onLoss(name, key);
+
+    if (typeof value === "bigint") return NUMBER_MARK + value;
+    // As digits, this number would be read as a BigInt.
+    if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) return NUMBER_MARK + value.toExponential();
+    return value;
+  });
+  return json?.replace(MARKED_NUMBER, "$1");
+}
+
+/**
+ * Reports whether a value is sure to need no conversion.
+ * @param {any} value
+ * @param {number} depth The number of levels to look at.
+ * @returns {boolean}
+ */
+function isPlainJSON(value, depth) {
+  if (typeof value === "number") return Math.abs(value) <= Number.MAX_SAFE_INTEGER;
+  if (typeof value === "string" || typeof value === "boolean" || value === undefined || value === null) return true;
+
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype === Date.prototype) return !Number.isNaN(value.getTime());
+  if (depth === 0 || value.toJSON !== undefined) return false;
+  if (prototype === Array.prototype) return value.every((/** @type {unknown} */ item) => isPlainJSON(item, depth - 1));
+  if (prototype !== Object.prototype) return false;
+
+  for (const key in value) {
+    if (!isPlainJSON(value[key], depth - 1)) return false;
+  }
+  return true;
+}
+
+/**
+ * Returns the obvious form of an object that JSON lacks, or else the object.
+ * @param {any} object
+ */
+function convertObject(object) {
+  if (Array.isArray(object)) return object;
+  if (types.isBoxedPrimitive(object)) return object.valueOf();
+  if (types.isSet(object) || types.isTypedArray(object)) return [...object];
+  if (types.isMap(object) && [...object.keys()].every((key) => typeof key === "string")) return Object.fromEntries(object);
+
+  // A DOMException is no native error, and the error of another realm is no instance of ours.
+  const isError = object instanceof Error || types.isNativeError(object);
+  return isError ? Object.assign({ name: object.name, message: object.message }, object) : object;
+}
+
+/**
+ * Returns the name of a value whose content JSON would lose, such as "NaN" or "[object Promise]".
+ * A function is taken for a method, which is no data.
+ * @param {any} value
+ */
+function nameIfLost(value) {
+  if (typeof value === "number") return Number.isFinite(value) ? undefined : String(value);
+  if (typeof value === "symbol") return String(value);
+  if (typeof value !== "object" || Array.isArray(value)) return undefined;
+
+  const name = Object.prototype.toString.call(value);
+  if (name === "[object Object]") return undefined;
+  const isOpaque = Object.keys(value).length === 0 || types.isMap(value) || typeof value.then === "function";
+  return isOpaque ? name : undefined;
+}
+
+/**
+ * Like JSON.parse, but an integer beyond Number.MAX_SAFE_INTEGER becomes a BigInt.
+ * @param {string} text
+ * @returns {any}
+ */
+function parseValue(text) {
+  const value = JSON.parse(text); // it also checks the syntax, on which the rest relies
+  if (!/(?<![\w."])\d{16}/.test(text)) return value;
+
+  let isInString = false;
+  const marked = text.replace(/\\.|"|-?\d[\d.eE+-]{15,}/g, (token) => {
+    if (token === '"') isInString = !isInString;
+    const isLarge = !isInString && /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token));
+    return isLarge ? `"${NUMBER_MARK}${token}"` : token;
+  });
+
+  return JSON.parse(marked, (_, member) => {
+    const isMarked = typeof member === "string" && member.startsWith(NUMBER_MARK);
+    return isMarked ? BigInt(member.slice(NUMBER_MARK.length)) : member;
+  });
 }
 
 // ---- web/clients/source/javascript/options.mjs
@@ -839,12 +973,13 @@ function filterParams(filter) {
   for (const [name, value] of Object.entries(filter)) {
     if (!Object.hasOwn(FILTERS, name)) throw new TypeError(`unknown filter "${name}"; the filters are ${Object.keys(FILTERS).join(", ")}`);
     const values = [value].flat();
-    // A node would ignore an empty value, and select more jobs.
-    if (values.length === 0 || values.some((item) => (item ?? "") === "")) {
+    if (name !== "since") values.forEach((item) => checkText(name, item));
+    // Omitting an empty value would select more jobs.
+    if (values.length === 0 || values.some((item) => String(item ?? "") === "")) {
       throw new TypeError(`the filter ${name} is ${inspect(value)}; give a value, or omit the filter`);
     }
+
     const param = FILTERS[/** @type {keyof Filter} */ (name)];
-    if (name !== "since") values.forEach((item) => checkText(name, item));
     if (name === "errorKey") params[param] = values.map(String);
     else if (Array.isArray(value)) throw new TypeError(`the filter ${name} takes one value, not ${inspect(value)}`);
     else if (name === "since") params[param] = duration(timestamp(value));
@@ -884,8 +1019,12 @@ function submitQuery(options) {
 
 /** @param {SubmitOptions} options */
 function submitKey({ key }) {
-  if (!key) return undefined;
-  return wellFormedText(key).replace(/^[ \t]+|[ \t]+$/g, "") || String(key); // HTTP trims a header
+  if (key === undefined || key === null) return undefined;
+
+  const text = wellFormedText(key).replace(/^[ \t]+|[ \t]+$/g, ""); // HTTP trims a header
+  const isMissing = !key && text !== "0"; // as text, false or NaN would be one key for unrelated jobs
+  if (text === "" || isMissing) throw invalid(`key: ${inspect(key)} is empty; give a value, or omit it`);
+  return text;
 }
 
 /** @param {unknown} value */
@@ -1079,7 +1218,7 @@ function checkSize(name, value, max) {
  * @returns {Pick<Job, "group" | "unique" | "parallel">}
  */
 function checkGrouping({ group, unique, parallel, key }) {
-  if (unique && (parallel || key)) throw invalid("unique: cannot be combined with parallel or a key");
+  if (unique && (parallel || submitKey({ key }))) throw invalid("unique: cannot be combined with parallel or a key");
   if (group === undefined || group === null) {
     if (unique || parallel) throw invalid(`${unique ? "unique" : "parallel"}: needs a group; example: acct-7`);
     return {};
@@ -2383,7 +2522,7 @@ function newAttempt(info, input, controller, onProgress) {
     timeout: info.timeout,
     input,
     text: () => String(job.input),
-    json: () => (job.input.length === 0 ? undefined : JSON.parse(job.text())),
+    json: () => (job.input.length === 0 ? undefined : parseValue(job.text())),
     get signal() {
       return controller.signal; // Node.js creates it on first use, at a cost that most handlers can spare
     },
@@ -2440,7 +2579,7 @@ class Execution {
       return { error };
     }
     try {
-      return await encode(result);
+      return await encode(result, resultToJSON);
     } catch (error) {
       // A retry would repeat the handler's side effects.
       return { error: new Permanent(`the handler succeeded, but its result cannot be encoded: ${describe(error)}`) };
@@ -4151,6 +4290,8 @@ export class FakeClient extends Client {
    * @type {Client["ended"]}
    */
   async *ended(kind, { after } = {}) {
+    if (kind === "") checkKind(kind);
+
     for (let index = Number(after) || 0; index < this.#feed.length; index++) {
       const job = this.#feed[index];
       if (!kind || job.kind === kind) yield { job: { ...job }, cursor: String(index + 1) };
@@ -4227,7 +4368,7 @@ export class FakeClient extends Client {
       label: (label) => label === job.labels?.[0],
       owner: () => false,
       run: () => false,
-      name: (text) => lowerASCII(text) === lowerASCII(name),
+      name: (text) => text === name,
       q: (text) => lowerASCII(name).startsWith(lowerASCII(text)) || (text.length >= 4 && job.id.startsWith(text.toLowerCase())),
       error: (text) => errorContains(error, name, text),
       since: () => Date.parse(job.created_at) >= since,

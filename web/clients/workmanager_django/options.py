@@ -69,8 +69,6 @@ def _validate(options: dict[str, Any]) -> None:
     for name in "unique", "parallel":
         if not isinstance(options.get(name, False), bool):
             raise InvalidTask(f"{name}: {options[name]!r} is not True or False")
-    if options.get("key") == "":  # the client would take it for no key
-        raise InvalidTask("key: must not be empty")
     try:
         private.check_submission("check", **options)
     except workmanager.Error as error:

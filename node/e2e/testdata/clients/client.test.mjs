@@ -367,10 +367,10 @@ describe("the JavaScript client", { concurrency: 4, timeout: 480_000 }, () => {
       await queue.wait(failed);
       await stop();
 
-      for (const filter of [{ name: "ÜBEL" }, { search: "ÜB" }, { error: "no user '…' in {}, pid #" }, { error: "'ann'" }]) {
+      for (const filter of [{ name: "Übel" }, { search: "ÜB" }, { error: "no user '…' in {}, pid #" }, { error: "'ann'" }]) {
         assert.equal(await count(filter), 1, inspect(filter));
       }
-      for (const filter of [{ name: "übel" }, { search: "üb" }, { error: "12399" }]) assert.equal(await count(filter), 0, inspect(filter));
+      for (const filter of [{ name: "ÜBEL" }, { name: "übel" }, { search: "üb" }, { error: "12399" }]) assert.equal(await count(filter), 0, inspect(filter));
       const tooLate = { kind, state: "snoozed", delay: "2d" };
       assert.equal((await queue.reschedule({ ...tooLate, dryRun: true })).would_change, 0);
       assert.equal((await queue.reschedule(tooLate)).skipped, 1);
@@ -665,7 +665,7 @@ describe("the JavaScript client", { concurrency: 4, timeout: 480_000 }, () => {
 
     const job = await direct.submit("a", runInNewContext("new ArrayBuffer(5)"), { runAt: runInNewContext("new Date(0)") });
     assert.equal(job.input_bytes, 5);
-    await assert.rejects(direct.submit("a", runInNewContext("new Map()")), TypeError);
+    await assert.rejects(direct.submit("a", runInNewContext("new Map([[1, 2]])")), TypeError);
   });
 
   test("FakeClient ends jobs as a node does", async (t) => {
@@ -674,7 +674,7 @@ describe("the JavaScript client", { concurrency: 4, timeout: 480_000 }, () => {
       retried: (job) => (job.attempt === 1 ? Promise.reject(new Retry("busy", 0)) : "ok"),
       exhausted: () => Promise.reject(new Retry("busy", 0)),
       permanent: () => Promise.reject(new Permanent("no such user")),
-      unencodable: () => 1n,
+      unencodable: () => () => {},
     };
     startWorker(t, direct, handlers);
     const fake = new FakeClient(handlers);

@@ -1,11 +1,11 @@
-"""Tests that a model arrives equal, or that the client names the lost field. released is the last release's client."""
+"""Tests that a model arrives equal, or is refused with the lost field's name. released is the last release's client."""
 
 import asyncio
 import dataclasses
 import itertools
-import logging.handlers
+import json
+import logging
 import random
-import re
 import socket
 import unittest
 from collections import Counter, deque
@@ -21,19 +21,7 @@ from pydantic.alias_generators import to_camel, to_pascal
 from sqlmodel import Relationship, Session, SQLModel, create_engine, select
 from typing_extensions import TypedDict
 
-LOG = logging.handlers.BufferingHandler(capacity=10_000)
 NUMBERS = itertools.count()
-
-
-def take_warnings():
-    messages = [record.getMessage() for record in LOG.buffer]
-    LOG.flush()
-    return messages
-
-
-def take_subjects():
-    """Return the first field that each new warning names, as CLASS.FIELD."""
-    return [".".join(re.match(r"(\w+).*? (?:sends|without) (\w+)", message).groups()) for message in take_warnings()]
 
 
 def send(value, module=workmanager):
@@ -42,16 +30,21 @@ def send(value, module=workmanager):
     return queue.output(queue.submit("echo", value))
 
 
-class Case(unittest.TestCase):
-    def setUp(self):
-        workmanager._field_warnings.clear()
-        take_warnings()
+def output_of(value):
+    """Return the output of a handler that returns a value."""
+    queue = workmanager.FakeClient({"make": lambda job: value})
+    return queue.output(queue.submit("make"))
 
-    def assert_warns_once(self, value, *subjects):
-        """Check which fields two submits of a value warn of, and that the bytes are those of the last release."""
+
+class Case(unittest.TestCase):
+    def assert_sent_as_before(self, value):
+        self.assertEqual(send(value), send(value, released))
+
+    def assert_only_returned(self, value, problem):
+        """Check that a submit refuses a value, and that as a result it has the bytes of the last release."""
         for _ in range(2):
-            self.assertEqual(send(value), send(value, released))
-        self.assertEqual(take_subjects(), list(subjects))
+            self.assertRaisesRegex(TypeError, problem, send, value)
+        self.assertEqual(output_of(value), send(value, released))
 
 
 class Customer(SQLModel, table=True):
@@ -112,8 +105,7 @@ def placements(row):
 
 class Rows(Case):
     def setUp(self):
-        super().setUp()
-        engine = create_engine("sqlite://")
+        engine = create_engine("sqlite://", poolclass=sqlalchemy.StaticPool, connect_args={"check_same_thread": False})
         self.addCleanup(engine.dispose)
         SQLModel.metadata.create_all(engine)
 
@@ -125,7 +117,15 @@ class Rows(Case):
         self.session.commit()
         return row
 
-    def test_expired_row_is_refused_at_any_depth_by_every_call(self):
+    def test_expired_row_is_loaded_at_any_depth(self):
+        for i, value in enumerate(placements(self.row)):
+            for encode in send, output_of:
+                with self.subTest(placement=i, encode=encode):
+                    self.session.commit()
+                    self.assertIn(b'"cents":2500', encode(value))
+
+    def test_row_that_cannot_load_is_refused_at_any_depth_by_every_call(self):
+        self.session.close()
         reserved = self.enterContext(socket.socket())  # it does not listen, so any request would fail
         reserved.bind(("127.0.0.1", 0))
         client = workmanager.Client(f"http://127.0.0.1:{reserved.getsockname()[1]}", retry_for=0)
@@ -140,44 +140,57 @@ class Rows(Case):
             for (name, call), (i, value) in itertools.product(calls.items(), enumerate(placements(self.row))):
                 with self.subTest(call=name, placement=i):
                     errors = TypeError, workmanager.SubmitFailed
-                    self.assertRaisesRegex(errors, "Payment has expired.*cents.*send the row's ID", call, "bill", value)
+                    self.assertRaisesRegex(errors, "Payment cannot load cents.*send its ID", call, "bill", value)
 
     def test_refreshed_row_is_sent_without_its_expired_relationship(self):
         self.assertIsNotNone(self.row.customer)
         self.session.expire(self.row.customer)
         for value in placements(self.row):
-            self.assert_warns_once(value)
+            self.assert_sent_as_before(value)
         self.assertEqual(Payment.model_validate_json(send(self.row)).cents, 2500)
 
     def test_expired_row_that_is_not_dumped_is_accepted(self):
         class Reference(BaseModel):
             payment: Annotated[Payment, pydantic.PlainSerializer(lambda payment: payment.id)]
 
-        self.assert_warns_once(Box(hidden=self.row))
-        self.assert_warns_once(Reference(payment=self.row))
+        self.assert_sent_as_before(Reference(payment=self.row))
+        self.session.commit()
+        self.session.close()
+        self.assert_sent_as_before(Box(hidden=self.row))
 
-    def test_expired_result_completes_its_job_and_warns_once(self):
+    def test_expired_result_of_a_closed_session_completes_its_job_and_is_no_row(self):
+        def bill(job):
+            with self.session:
+                return {"row": self.commit(Payment(cents=1)), "count": 1}
+
         async def later(job):
-            return Box(item=[self.row])
+            return bill(job)
 
-        queue = workmanager.FakeClient({"now": lambda job: self.row, "later": later})
-        self.assertEqual(queue.output(queue.submit("now")), b"{}")
-        self.assertEqual(queue.output(queue.submit("later")), b'{"item":[{}]}')
+        queue = workmanager.FakeClient({"now": bill, "later": later})
+        for kind in "now", "later":
+            output = json.loads(queue.output(queue.submit(kind)))
+            self.assertRegex(output["row"], "^<Payment cannot load cents, customer_id, id; refresh")
+            self.assertEqual(output["count"], 1)
 
-        (message,) = take_warnings()
-        self.assertRegex(message, "Payment has expired.*without cents, customer_id, id; refresh")
-        self.assertRaisesRegex(TypeError, "has expired", send, self.row)
+    def test_deferred_column_is_loaded_or_refused(self):
+        query = select(Payment).options(sqlalchemy.orm.defer(Payment.cents))
+        self.session.close()
+        self.assertEqual(json.loads(send(self.session.exec(query).one()))["cents"], 2500)
 
-    def test_deferred_column_warns_once(self):
-        row = self.session.exec(select(Payment).options(sqlalchemy.orm.defer(Payment.cents))).one()
-        self.assert_warns_once(row, "Payment.cents")
+        self.session.close()
+        row = self.session.exec(query).one()
+        self.session.close()
+        self.assertRaisesRegex(TypeError, "Payment cannot load cents;", send, row)
+        self.assertRaisesRegex(workmanager.JobFailed, "Payment cannot load cents;", output_of, row)
+
+    def test_row_that_was_never_stored_is_sent(self):
+        self.assert_sent_as_before(Payment(cents=1))
 
     def test_rows_of_sqlalchemy_are_reloaded_or_refused(self):
         row = self.commit(DataclassRow(id=7))
         self.assertEqual(send(row), b'{"id":7}')
         self.session.commit()
         self.assertEqual(send(Box(item=row)), b'{"item":{"id":7}}')
-        self.assertEqual(take_warnings(), [])
 
         row = self.commit(PlainRow(id=7))
         for value in row, Box(item=row):
@@ -188,19 +201,20 @@ DryRun = Annotated[bool, Field(serialization_alias="dryRun")]
 
 
 class Fields(Case):
-    def test_partial_model_warns_once(self):
-        self.assert_warns_once(Box(item=[Receipt.model_construct()]), "Receipt.payments")
-        self.assert_warns_once(OldBox.construct(), "OldBox.item")
-        self.assert_warns_once(Box.model_construct())
+    def test_partial_model_is_sent_as_it_is(self):
+        self.assert_sent_as_before(Box(item=[Receipt.model_construct()]))
+        self.assert_sent_as_before(OldBox.construct())
+        self.assert_sent_as_before(Box.model_construct())
 
-    def test_one_way_alias_warns_once_it_loses_a_value(self):
+    def test_one_way_alias_is_refused_if_it_loses_a_value(self):
         class Task(BaseModel):
             dry_run: DryRun = False
 
-        self.assert_warns_once(Task())
-        self.assert_warns_once(Box(item={"a": Task(dry_run=True)}), "Task.dry_run")
+        self.assert_sent_as_before(Task())
+        self.assert_only_returned(Box(item={"a": Task(dry_run=True)}), "Task sends dry_run as 'dryRun'")
+        self.assertEqual(output_of(Task(dry_run=True)), b'{"dryRun":true}')
 
-    def test_one_way_alias_of_a_typed_dict_or_dataclass_warns(self):
+    def test_one_way_alias_of_a_typed_dict_or_dataclass_is_refused(self):
         class Options(TypedDict, total=False):
             dry_run: DryRun
 
@@ -208,19 +222,25 @@ class Fields(Case):
         class Flags:
             dry_run: DryRun = False
 
-        self.assert_warns_once(RootModel[Options]({"dry_run": True}), "Options.dry_run")
-        self.assert_warns_once(RootModel[Flags](Flags(True)), "Flags.dry_run")
+        self.assert_only_returned(RootModel[Options]({"dry_run": True}), "Options sends dry_run")
+        self.assert_only_returned(RootModel[Flags](Flags(True)), "Flags sends dry_run")
 
-    def test_one_way_alias_of_a_discriminator_warns(self):
+    def test_one_way_alias_that_selects_another_class_is_refused(self):
         class Cat(BaseModel):
             kind: Literal["cat"] = Field("cat", serialization_alias="Kind")
 
         class Dog(BaseModel):
             kind: Literal["dog"] = "dog"
 
-        self.assert_warns_once(RootModel[Annotated[Union[Cat, Dog], Field(discriminator="kind")]](Cat()), "Cat.kind")
+        self.assert_only_returned(RootModel[Union[Dog, Cat]](Cat()), "Cat sends kind")
 
-    def test_one_way_alias_that_a_validator_reads_is_silent(self):
+    def test_model_that_refuses_its_own_form_is_sent_for_another_reader(self):
+        class Task(BaseModel):
+            dry_run: DryRun
+
+        self.assertEqual(send(Task(dry_run=True)), b'{"dryRun":true}')
+
+    def test_one_way_alias_that_a_validator_reads_is_sent(self):
         class Task(BaseModel):
             dry_run: DryRun = False
 
@@ -228,7 +248,7 @@ class Fields(Case):
             def rename(cls, data):
                 return {"dry_run": data["dryRun"]}
 
-        self.assert_warns_once(Task(dryRun=True))
+        self.assert_sent_as_before(Task(dryRun=True))
 
     def test_cycle_that_a_serializer_hides_ends(self):
         class Node(BaseModel):
@@ -236,7 +256,7 @@ class Fields(Case):
 
         node = Node()
         node.parent = [node]
-        self.assert_warns_once(node)
+        self.assert_sent_as_before(node)
 
 
 def random_aliases(rng, name, names):
@@ -296,23 +316,8 @@ def random_model(rng, depth):
     return pydantic.dataclasses.dataclass(type("Record", (), namespace), config=config, kw_only=True), data
 
 
-def is_explained(sent, read, named):
-    """Report whether each difference between two values lies in a named field."""
-    if type(read) is not type(sent):
-        return False
-    if isinstance(sent, dict):
-        return sent.keys() == read.keys() and all(is_explained(sent[key], read[key], named) for key in sent)
-    if isinstance(sent, list):
-        return all(is_explained(*pair, named) for pair in zip(sent, read))
-    if not hasattr(sent, "__pydantic_fields__"):
-        return sent == read
-
-    others = type(sent).__pydantic_fields__.keys() - named
-    return all(is_explained(getattr(sent, name), getattr(read, name), named) for name in others)
-
-
 class Generated(Case):
-    def test_model_arrives_equal_or_a_warning_names_the_field(self):
+    def test_model_arrives_equal_or_is_refused(self):
         outcomes = Counter()
         for seed in range(400):
             cls, data = random_model(random.Random(seed), depth=2)
@@ -320,32 +325,28 @@ class Generated(Case):
             model = adapter.validate_python(data, by_alias=False, by_name=True)
 
             with self.subTest(seed=seed, model=model):
-                body = send(model)
-                named = {subject.split(".")[1] for subject in take_subjects()}
-                self.assertEqual(body, send(model, released))
-                outcomes[self.compare(adapter, model, body, named)] += 1
+                outcomes[self.compare(adapter, model)] += 1
 
         for outcome in "equal", "changed", "invalid":
             self.assertGreater(outcomes[outcome], 30, outcomes)
 
-    def compare(self, adapter, model, body, named):
-        """Check the fields that warnings named against what a handler reads, and return the outcome."""
+    def compare(self, adapter, model):
+        """Check a submit against what a handler would read of the model's form, and return the outcome."""
+        body = send(model, released)
+        self.assertEqual(output_of(model), body)
         try:
             read = adapter.validate_json(body)
         except pydantic.ValidationError:
-            self.assertTrue(named, body)
-            return "invalid"
+            return "invalid"  # the handler fails, unless the submit does
 
         if read == model:
-            self.assertFalse(named, body)
+            self.assertEqual(send(model), body)
             return "equal"
 
-        self.assertTrue(named and is_explained(model, read, named), (body, named))
+        self.assertRaisesRegex(TypeError, r"sends field_\w+ as", send, model)
         return "changed"
 
 
 if __name__ == "__main__":
-    workmanager.log.addHandler(LOG)
-    released.log = logging.getLogger("released")  # or both clients would warn in LOG
-    released.log.disabled = True
+    logging.getLogger("workmanager").disabled = True
     unittest.main()

@@ -162,7 +162,7 @@ const endings = {
   retry: () => Promise.reject(new Retry("busy", -5)),
   snooze: (job) => job.attempt === 1 && Promise.reject(new Snooze("-5s")),
   nonsense: () => Promise.reject(new Snooze("soon")),
-  unencodable: () => 1n,
+  unencodable: () => () => {},
   late: (job) => once(job.signal, "abort").then(() => Promise.reject(new Error("after the timeout"))),
   cancelled: (job) => direct.cancel(job.id).then(() => job.signal.aborted || once(job.signal, "abort")).then(() => Promise.reject(new Error("cancelled"))),
   blocking: () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200),

@@ -818,9 +818,9 @@ class FilterTest(NodeTest):
             else:
                 self.work_until_ended([failed], handler)
 
-            for where in {"name": "ÜBEL"}, {"search": "ÜB"}, {"error": "no user '…' in {}, pid #"}, {"error": "'ann'"}:
+            for where in {"name": "Übel"}, {"search": "ÜB"}, {"error": "no user '…' in {}, pid #"}, {"error": "'ann'"}:
                 self.assertEqual(self.names(**where), ["Übel"], where)
-            for where in {"name": "übel"}, {"search": "üb"}, {"error": "12399"}:
+            for where in {"name": "ÜBEL"}, {"name": "übel"}, {"search": "üb"}, {"error": "12399"}:
                 self.assertEqual(self.names(**where), [], where)
             self.assertEqual(self.counts("reschedule", state="snoozed", delay="2d", dry_run=True), (1, 0, 0, 0))
             self.assertEqual(self.counts("reschedule", state="snoozed", delay="2d"), (1, 0, 1, None))
@@ -904,6 +904,28 @@ class FilterTest(NodeTest):
         self.assertRaises(TypeError, self.client.cancel, kind=self.kind, gruop="a")
         self.assertRaises(TypeError, self.client.cancel, job, dry_run=True)
         self.assertEqual(self.client.get(job)["state"], "queued")
+
+    def test_empty_filter_value_is_refused(self):
+        for client in self.client, workmanager.FakeClient():
+            job = client.submit(self.kind)
+            for name in workmanager.Filter.__annotations__:
+                for value in "", b"", None, [], [""]:
+                    for call in client.cancel, client.retry, client.jobs:
+                        self.assertRaisesRegex(ValueError, "give a value", call, **{"kind": self.kind, name: value})
+            self.assertRaisesRegex((ValueError, workmanager.Error), "kind", list, client.ended("", follow=False))
+            self.assertEqual(client.get(job)["state"], "queued")
+
+    def test_empty_key_is_refused_but_none_means_no_key(self):
+        for client in self.client, workmanager.FakeClient():
+            for key in "", " ", b"", False:
+                with self.assertRaisesRegex(workmanager.Error, "^key: .* is empty"):
+                    client.submit(self.kind, key=key)
+                with self.assertRaisesRegex(workmanager.Error, "^key: .* is empty"):
+                    client.submit_many([{"kind": self.kind, "key": key}])
+            self.assertEqual(list(client.jobs(kind=self.kind)), [])
+
+            jobs = [client.submit(self.kind, key=key) for key in (None, None, 0, 0, "0")]
+            self.assertEqual(len({job["id"] for job in jobs}), 3)
 
     def test_no_method_ignores_a_guard(self):
         for client in self.client, workmanager.FakeClient():

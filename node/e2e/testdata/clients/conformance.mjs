@@ -50,7 +50,7 @@ async function handle(job) {
   const [action, argument] = job.args;
   if (action in actions) return actions[action](job, argument);
   if (action === "raise") throw errors[argument]();
-  if (action === "unencodable") return { sent: 1n };
+  if (action === "unencodable") return () => {};
   if (action === "hang") await new Promise(() => {});
   if (action === "await") {
     job.progress(0.4);

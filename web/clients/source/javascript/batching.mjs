@@ -4,11 +4,12 @@ import { AsyncResource } from "node:async_hooks";
 import { Buffer } from "node:buffer";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { encode, newKey, now, segment } from "./encoding.mjs";
+import { newKey, now, segment } from "./encoding.mjs";
 import { isTooLarge } from "./errors.mjs";
 import { FOLLOW_UP, takeFollowUp } from "./follow_ups.mjs";
 import { checkDuration, submitKey, submitQuery } from "./options.mjs";
 import { queryString, RESPONSE_TIMEOUT } from "./transport.mjs";
+import { encode } from "./values.mjs";
 
 /** @import { Job, SubmitOptions } from "./models.mjs" */
 /** @import { HeaderSource } from "./options.mjs" */

@@ -1,6 +1,6 @@
-// Converts inputs, durations, times and paths to and from their form in the API.
+// Converts durations, times and paths to and from their form in the API.
 
-import { Blob, Buffer } from "node:buffer";
+import { Buffer } from "node:buffer";
 import { randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
 import { setTimeout as timer } from "node:timers/promises";
@@ -64,27 +64,6 @@ export function optionSeconds(name, value, { fallback, warn, isSent = false }) {
   if (!loggedFallbacks.has(problem)) warn(`${problem}; using ${fallback === Infinity ? "no limit" : `${fallback} s`}`);
   loggedFallbacks.add(problem);
   return fallback;
-}
-
-/**
- * Returns an input or output as bytes, with its media type.
- * @param {unknown} value
- * @returns {Promise<{body: Buffer, type: string}>}
- */
-export async function encode(value) {
-  const type = "application/octet-stream";
-  if (value === undefined || value === null) return { body: Buffer.alloc(0), type };
-  if (typeof value === "string") return { body: Buffer.from(value), type: "text/plain; charset=utf-8" };
-  if (value instanceof Blob) return { body: Buffer.from(await value.arrayBuffer()), type: value.type || type };
-  if (types.isAnyArrayBuffer(value)) return { body: Buffer.from(value), type };
-  if (ArrayBuffer.isView(value)) return { body: Buffer.from(value.buffer, value.byteOffset, value.byteLength), type };
-  // JSON would silently lose the contents of these.
-  const isOpaque = types.isPromise(value) || types.isMap(value) || types.isSet(value) || Symbol.asyncIterator in Object(value);
-  const json = isOpaque ? undefined : JSON.stringify(value);
-  if (json === undefined) {
-    throw new TypeError(`cannot encode a ${Object(value).constructor?.name}; give bytes, text or a JSON value`);
-  }
-  return { body: Buffer.from(json), type: "application/json" };
 }
 
 /**

@@ -6,7 +6,7 @@ import { hostname } from "node:os";
 import process from "node:process";
 import { inspect } from "node:util";
 
-import { decodeArg, encode, optionSeconds, signedSeconds } from "./encoding.mjs";
+import { decodeArg, optionSeconds, signedSeconds } from "./encoding.mjs";
 import {
   describe,
   describeWithCause,
@@ -20,6 +20,7 @@ import {
 } from "./errors.mjs";
 import { withFollowUps } from "./follow_ups.mjs";
 import { checkCallback, checkKind, DAY, rejectUnknown } from "./options.mjs";
+import { encode, parseValue, resultToJSON } from "./values.mjs";
 
 /** @import { Attempt, Duration, Handler, WorkOptions } from "./models.mjs" */
 
@@ -107,7 +108,7 @@ export function newAttempt(info, input, controller, onProgress) {
     timeout: info.timeout,
     input,
     text: () => String(job.input),
-    json: () => (job.input.length === 0 ? undefined : JSON.parse(job.text())),
+    json: () => (job.input.length === 0 ? undefined : parseValue(job.text())),
     get signal() {
       return controller.signal; // Node.js creates it on first use, at a cost that most handlers can spare
     },
@@ -164,7 +165,7 @@ export class Execution {
       return { error };
     }
     try {
-      return await encode(result);
+      return await encode(result, resultToJSON);
     } catch (error) {
       // A retry would repeat the handler's side effects.
       return { error: new Permanent(`the handler succeeded, but its result cannot be encoded: ${describe(error)}`) };

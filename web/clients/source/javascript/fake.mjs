@@ -6,7 +6,7 @@ import { inspect } from "node:util";
 
 import { bulkCalls } from "./bulk.mjs";
 import { Client, DELAYED_STATES, fakeAccess, WAITING_STATES } from "./client.mjs";
-import { encode, isDue, optionSeconds, parseDelay, segment } from "./encoding.mjs";
+import { isDue, optionSeconds, parseDelay, segment } from "./encoding.mjs";
 import {
   ERROR_GAP,
   invalid,
@@ -43,6 +43,7 @@ import {
   submitKey,
   submitQuery,
 } from "./options.mjs";
+import { encode } from "./values.mjs";
 
 /** @import { ActionName, JobAccess } from "./client.mjs" */
 /** @import { Handler, Handlers, Job, JobHeaders, Schedule, SubmitArguments, SubmitOptions } from "./models.mjs" */
@@ -296,6 +297,8 @@ export class FakeClient extends Client {
    * @type {Client["ended"]}
    */
   async *ended(kind, { after } = {}) {
+    if (kind === "") checkKind(kind);
+
     for (let index = Number(after) || 0; index < this.#feed.length; index++) {
       const job = this.#feed[index];
       if (!kind || job.kind === kind) yield { job: { ...job }, cursor: String(index + 1) };
@@ -372,7 +375,7 @@ export class FakeClient extends Client {
       label: (label) => label === job.labels?.[0],
       owner: () => false,
       run: () => false,
-      name: (text) => lowerASCII(text) === lowerASCII(name),
+      name: (text) => text === name,
       q: (text) => lowerASCII(name).startsWith(lowerASCII(text)) || (text.length >= 4 && job.id.startsWith(text.toLowerCase())),
       error: (text) => errorContains(error, name, text),
       since: () => Date.parse(job.created_at) >= since,

@@ -3,8 +3,9 @@
 import { Buffer } from "node:buffer";
 import { inspect, types } from "node:util";
 
-import { encode, parseDelay, signedSeconds, timestamp } from "./encoding.mjs";
+import { parseDelay, signedSeconds, timestamp } from "./encoding.mjs";
 import { describe, duration, invalid, property, rejectEmptyTime } from "./errors.mjs";
+import { encode } from "./values.mjs";
 
 /** @import http from "node:http" */
 /** @import { Outcome } from "./execution.mjs" */
@@ -154,12 +155,13 @@ export function filterParams(filter) {
   for (const [name, value] of Object.entries(filter)) {
     if (!Object.hasOwn(FILTERS, name)) throw new TypeError(`unknown filter "${name}"; the filters are ${Object.keys(FILTERS).join(", ")}`);
     const values = [value].flat();
-    // A node would ignore an empty value, and select more jobs.
-    if (values.length === 0 || values.some((item) => (item ?? "") === "")) {
+    if (name !== "since") values.forEach((item) => checkText(name, item));
+    // Omitting an empty value would select more jobs.
+    if (values.length === 0 || values.some((item) => String(item ?? "") === "")) {
       throw new TypeError(`the filter ${name} is ${inspect(value)}; give a value, or omit the filter`);
     }
+
     const param = FILTERS[/** @type {keyof Filter} */ (name)];
-    if (name !== "since") values.forEach((item) => checkText(name, item));
     if (name === "errorKey") params[param] = values.map(String);
     else if (Array.isArray(value)) throw new TypeError(`the filter ${name} takes one value, not ${inspect(value)}`);
     else if (name === "since") params[param] = duration(timestamp(value));
@@ -199,8 +201,12 @@ export function submitQuery(options) {
 
 /** @param {SubmitOptions} options */
 export function submitKey({ key }) {
-  if (!key) return undefined;
-  return wellFormedText(key).replace(/^[ \t]+|[ \t]+$/g, "") || String(key); // HTTP trims a header
+  if (key === undefined || key === null) return undefined;
+
+  const text = wellFormedText(key).replace(/^[ \t]+|[ \t]+$/g, ""); // HTTP trims a header
+  const isMissing = !key && text !== "0"; // as text, false or NaN would be one key for unrelated jobs
+  if (text === "" || isMissing) throw invalid(`key: ${inspect(key)} is empty; give a value, or omit it`);
+  return text;
 }
 
 /** @param {unknown} value */
@@ -394,7 +400,7 @@ function checkSize(name, value, max) {
  * @returns {Pick<Job, "group" | "unique" | "parallel">}
  */
 export function checkGrouping({ group, unique, parallel, key }) {
-  if (unique && (parallel || key)) throw invalid("unique: cannot be combined with parallel or a key");
+  if (unique && (parallel || submitKey({ key }))) throw invalid("unique: cannot be combined with parallel or a key");
   if (group === undefined || group === null) {
     if (unique || parallel) throw invalid(`${unique ? "unique" : "parallel"}: needs a group; example: acct-7`);
     return {};

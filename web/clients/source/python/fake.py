@@ -37,6 +37,7 @@ from .models import Action, Duration, Job, Schedule, Submission, _HeadersFunctio
 from .options import (
     _MAX_PRIORITY,
     _check_grouping,
+    _check_kind,
     _check_options,
     _check_schedule,
     _check_submission,
@@ -165,6 +166,9 @@ class FakeClient(Client):
         self, kind: str | None = None, *, after: str | None = None, follow: bool = True
     ) -> Iterator[tuple[Job, str]]:
         """Yield the jobs that have ended, and never wait for more."""
+        if kind is not None:
+            _check_kind(kind)
+
         start = int(after) if after and after.isdecimal() else 0
         for number, job in enumerate(self._feed, 1):
             if number > start and kind in (None, job["kind"]):
@@ -290,7 +294,6 @@ class FakeClient(Client):
         conditions: dict[str, Callable[[str], bool]] = {
             "state": lambda state: state in (job["state"], self._waiting_state(entry)),
             "label": lambda label: label in job.get("labels", ()),
-            "name": lambda text: _lower_ascii(text) == name,
             "q": lambda text: name.startswith(_lower_ascii(text)) or is_id_prefix(text),
             "error": lambda text: _error_contains(error, job.get("name", ""), text),
             "since": lambda _: True,

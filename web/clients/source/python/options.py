@@ -111,7 +111,9 @@ def _normalize_option(name: str, value: Any) -> object:
     if name == "key":
         if text == object.__repr__(value):  # another object may get the same address
             raise TypeError(f'key must be a string, not {text}; example: "acct-7"')
-        return (text.strip(" \t") or text) if value else None  # HTTP trims a header
+        text = text.strip(" \t")  # HTTP trims a header
+        if not text or value is False:  # as text, False would be one key for unrelated jobs
+            raise _invalid(f"key: {value!r} is empty; give a value, or omit it")
     return _whole_number(text) if name in _MAX_INTEGERS else text
 
 
@@ -283,7 +285,7 @@ def _filter_params(where: Mapping[str, Any]) -> dict[str, Any]:
         if name not in Filter.__annotations__:
             raise TypeError(f"unknown filter {name!r}; the filters are {', '.join(Filter.__annotations__)}")
         values = list(value) if isinstance(value, (list, tuple, set)) else [value]
-        if not values or None in values or "" in values:  # a node would ignore it, and select more jobs
+        if not values or None in values or "" in map(_option_text, values):  # omitting it would select more jobs
             raise ValueError(f"the filter {name} is {value!r}; give a value, or omit the filter")
         for item in values:
             _check_text(name, item)

@@ -176,7 +176,7 @@ class OptionTests(TransactionTestCase):
         for options, message in [
             ({"unique": True}, "needs a group"),
             ({"group": ""}, "is empty"),
-            ({"key": ""}, "must not be empty"),
+            ({"key": ""}, "is empty"),
             ({"key": "a b"}, "visible ASCII"),
             ({"label": "a" * 256}, "label: "),
             ({"group": "a", "unique": True, "key": "a"}, "cannot be combined"),
