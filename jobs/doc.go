@@ -86,7 +86,7 @@
 //	job.go         the type Job; id.go has its ID
 //	state.go       ranks and states, and the changes of a job: complete, fail, cancel, retry, purge
 //	errors.go      the error codes
-//	errorkey.go    which failures form one group
+//	errorkey.go    which failures have one cause; errorkey_quotes.go finds the quotations in an error
 //	filter.go      tags, and the filters that select jobs
 //	limits.go      the limits on sizes and counts; quota.go shares a table among callers
 //	owner.go       reads the caller's rights from a context

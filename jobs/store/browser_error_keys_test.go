@@ -4,189 +4,25 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 )
-
-func TestErrorKeys_groupQuotedValuesAndKeepLiteralFilters(t *testing.T) {
-	t.Parallel()
-	ctx, dir := t.Context(), t.TempDir()
-	open := func() *Store {
-		s, err := Open(ctx, dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
-		jobstest.Check(t, err)
-		return s
-	}
-	const many = maxErrors + 20
-	long := strings.Repeat("x", 180) + ` "` + strings.Repeat("v", 30) + `"`
-	errs := []string{"disk full", long}
-	for i := range many {
-		errs = append(errs, fmt.Sprintf("KeyError: 'k%d' in {}", i))
-	}
-	errs = append(errs, "can't connect")
-	var orders []jobs.Order
-	var facts []Fact
-	fail := func(id jobs.ID, why string) {
-		facts = append(facts, Fact{ID: id, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Fail(why, at()) }})
-	}
-	for i, why := range errs {
-		o := jobs.Order{ID: jobs.ID{1, byte(i)}, Name: fmt.Sprint("file-", i), Tags: jobs.Tags{Run: "r"}, Action: jobs.Action{Kind: "k"}}
-		orders = append(orders, o)
-		fail(o.ID, strings.ReplaceAll(why, "{}", o.Name))
-	}
-	var hashJobs []jobs.Job
-	for i := range 2 {
-		hashJobs = append(hashJobs, jobs.Job{ID: jobs.ID{2, byte(i)}, V1: jobs.Value{1}, Iterations: 9})
-		fail(hashJobs[i].ID, fmt.Sprintf(`no kernel "v%d"`, i))
-	}
-	s := open()
-	defer func() { jobstest.Check(t, s.Close()) }()
-	_, err := s.TaskTable.Submit(ctx, orders)
-	jobstest.Check(t, err)
-	_, err = s.JobTable.Enqueue(ctx, hashJobs)
-	jobstest.Check(t, err)
-	_, err = s.JobTable.Record(ctx, facts)
-	jobstest.Check(t, err)
-
-	verify := func(when string) {
-		groups := func(f jobs.Filter) (byKey map[string]int64, sum int64) {
-			all, _, err := s.Browser.Errors(ctx, f, 200)
-			jobstest.Check(t, err)
-			byKey = map[string]int64{}
-			for _, g := range all {
-				byKey[g.ErrorKey] += g.Jobs
-				sum += g.Jobs
-				if g.FirstAt.Unix() <= 0 || g.LastAt.Before(g.FirstAt) {
-					t.Errorf("%s: group %q lasts from %v to %v", when, g.ErrorKey, g.FirstAt, g.LastAt)
-				}
-			}
-			return byKey, sum
-		}
-		want := map[string]int64{"KeyError: '…' in {}": many, "disk full": 1, "can't connect": 1, jobs.ErrorKey(long, ""): 1, "no kernel '…'": 2}
-		if got, _ := groups(jobs.Filter{}); !maps.Equal(got, want) {
-			t.Errorf("%s: groups = %v, want %v", when, got, want)
-		}
-		for _, c := range []struct {
-			jobs.Filter
-			want int64
-		}{
-			{jobs.Filter{ErrorKeys: []string{"KeyError: '…' in {}"}}, many},
-			{jobs.Filter{Run: "r", ErrorKeys: []string{"KeyError: 'k7' in {}", "disk full"}}, 2},
-			{jobs.Filter{ErrorKeys: []string{long[:200], `no kernel "v1"`}}, 2},
-			{jobs.Filter{ErrorKeys: []string{"no kernel '…'"}}, 2},
-			{jobs.Filter{Run: "r", Error: "keyerror: '…'"}, many},
-			{jobs.Filter{Error: "'K11", ErrorKeys: []string{"KeyError: '…' in {}"}}, 11},
-			{jobs.Filter{Run: "r", Error: "absent"}, 0},
-		} {
-			totals, err := s.Browser.Totals(ctx, c.Filter)
-			jobstest.Check(t, err)
-			page, _, _, err := s.Browser.Find(ctx, jobs.ListQuery{Filter: &c.Filter, Limit: 200})
-			jobstest.Check(t, err)
-			if _, grouped := groups(c.Filter); totals.Failed != c.want || int64(len(page)) != c.want || grouped != c.want {
-				t.Errorf("%s: error %q, keys %q: %d counted, %d listed, %d grouped; want %d", when, c.Error, c.ErrorKeys, totals.Failed, len(page), grouped, c.want)
-			}
-		}
-	}
-	verify("new jobs")
-	if groups, _, err := s.JobTable.Failures(ctx, 1000); err != nil || groups[0].Jobs != 2 || !strings.HasPrefix(groups[0].Error, `no kernel "v`) {
-		t.Errorf("the groups of the status begin with %+v, %v; want both hash jobs", groups[:min(len(groups), 1)], err)
-	}
-
-	// Earlier releases stored a tally for each of the first maxErrors literal keys.
-	const literalKey = "literal_error_key(" + errorAndName + ")"
-	_, err = s.w.db.conn.ExecContext(ctx, fmt.Sprint(`DELETE FROM tallies;
-INSERT INTO tallies SELECT n, '', 'r', '', 'k', 1, iif(n <= `, maxErrors, `, `, literalKey, `, 'other errors'), 1, 0, 1, 1, 1 FROM tasks AS t WHERE n <= `, maxErrors+1, `;
-UPDATE tasks SET tally = min(n, `, maxErrors+1, `)`))
-	jobstest.Check(t, err)
-	jobstest.Check(t, s.Close())
-	s = open()
-	verify("jobs of an earlier release")
-}
-
-func TestErrorKeys_longErrorsKeepEarlierKeysAndOverflowIsSearched(t *testing.T) {
-	t.Parallel()
-	ctx, dir := t.Context(), t.TempDir()
-	open := func() *Store {
-		s, err := Open(ctx, dir, Options{Node: "a", DSN: "&_pragma=synchronous(OFF)"})
-		jobstest.Check(t, err)
-		return s
-	}
-	const many = maxErrors + 20
-	earlierKey := strings.Repeat("x", 198) // the next character would end after 200 bytes
-	errorOf := func(i int) string { return fmt.Sprintf("%s→ rule %03d failed for row %d", earlierKey, i, 50000+i) }
-	var orders []jobs.Order
-	var facts []Fact
-	for i := range many + 1 {
-		o := jobs.Order{ID: jobs.ID{1, byte(i)}, Action: jobs.Action{Kind: "k"}}
-		why := errorOf(i)
-		if i == many {
-			why = earlierKey + "yy has another key"
-		}
-		orders = append(orders, o)
-		facts = append(facts, Fact{ID: o.ID, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Fail(why, at()) }})
-	}
-	s := open()
-	defer func() { jobstest.Check(t, s.Close()) }()
-	_, err := s.TaskTable.Submit(ctx, orders)
-	jobstest.Check(t, err)
-	_, err = s.JobTable.Record(ctx, facts)
-	jobstest.Check(t, err)
-
-	verify := func(when string) {
-		count := func(f jobs.Filter) int64 {
-			totals, err := s.Browser.Totals(ctx, f)
-			jobstest.Check(t, err)
-			page, _, _, err := s.Browser.Find(ctx, jobs.ListQuery{Filter: &f, Limit: 200})
-			jobstest.Check(t, err)
-			if int64(len(page)) != totals.Failed {
-				t.Errorf("%s: error %q, keys %q: %d counted, but %d listed", when, f.Error, f.ErrorKeys, totals.Failed, len(page))
-			}
-			return totals.Failed
-		}
-		groups, _, err := s.Browser.Errors(ctx, jobs.Filter{}, 200)
-		jobstest.Check(t, err)
-		if len(groups) != maxErrors+1 || groups[0].ErrorKey != otherErrors {
-			t.Fatalf("%s: %d groups, want %d and %q", when, len(groups), maxErrors, otherErrors)
-		}
-		for _, g := range groups[:3] {
-			if got := count(jobs.Filter{ErrorKeys: []string{g.ErrorKey}}); got != g.Jobs {
-				t.Errorf("%s: the key %q selects %d jobs, want %d", when, g.ErrorKey, got, g.Jobs)
-			}
-		}
-		if got := count(jobs.Filter{ErrorKeys: []string{earlierKey}}); got != many {
-			t.Errorf("%s: the earlier key selects %d jobs, want %d", when, got, many)
-		}
-		for text, want := range map[string]int64{
-			"row 50003": 1, "ROW 50119": 1, "rule 119 failed for row #": 1, "row #": many, "row 60000": 0, "errors": 0,
-		} {
-			if got := count(jobs.Filter{Error: text}); got != want {
-				t.Errorf("%s: the error %q selects %d jobs, want %d", when, text, got, want)
-			}
-		}
-	}
-	verify("new jobs")
-
-	// The previous release stored a tally for the first 200 bytes of each key.
-	_, err = s.w.db.conn.ExecContext(ctx, fmt.Sprintf(`DELETE FROM tallies;
-INSERT INTO tallies VALUES (1, '', '', '', 'k', 1, '%[1]s', %[2]d, 0, 1, 1, 1), (2, '', '', '', 'k', 1, '%[1]syy', 1, 0, 1, 1, 1);
-UPDATE tasks SET tally = iif(n <= %[2]d, 1, 2)`, earlierKey, many))
-	jobstest.Check(t, err)
-	jobstest.Check(t, s.Close())
-	s = open()
-	verify("jobs of the previous release")
-}
 
 // failedJobs is a store whose jobs a test fails with errors of its choice.
 type failedJobs struct {
 	*Store
-	t     *testing.T
+	t     testing.TB
 	dir   string
 	count int
 }
 
-func newFailedJobs(t *testing.T) *failedJobs {
+func newFailedJobs(t testing.TB) *failedJobs {
 	f := &failedJobs{t: t, dir: t.TempDir()}
 	f.open()
 	t.Cleanup(func() { jobstest.Check(t, f.Close()) })
@@ -213,7 +49,7 @@ func (f *failedJobs) add(run string, errs ...string) {
 	var facts []Fact
 	for _, why := range errs {
 		f.count++
-		o := jobs.Order{ID: jobs.ID{1, byte(f.count >> 8), byte(f.count)}, Name: "file", Tags: jobs.Tags{Run: run}, Action: jobs.Action{Kind: "k"}}
+		o := jobs.Order{ID: jobs.ID{1, byte(f.count >> 16), byte(f.count >> 8), byte(f.count)}, Name: "file", Tags: jobs.Tags{Run: run}, Action: jobs.Action{Kind: "k"}}
 		orders = append(orders, o)
 		facts = append(facts, Fact{ID: o.ID, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) {
 			if why == "" {
@@ -239,51 +75,142 @@ func (f *failedJobs) groups(filter jobs.Filter) map[string]int64 {
 	return byKey
 }
 
-// randomID returns a UUID or 16 hexadecimal digits, in either case. Many have no long number.
-func randomID(rng *rand.Rand) string {
-	id := fmt.Sprintf("%016x", rng.Uint64())
-	if rng.IntN(2) == 0 {
-		id = fmt.Sprintf("%08x-%s-%s-%s-%012x", rng.Uint32(), id[:4], id[4:8], id[8:12], rng.Uint64()>>16)
+// checkCauses checks the causes of the jobs that match filter, and that the key of each selects exactly its jobs.
+func (f *failedJobs) checkCauses(filter jobs.Filter, want map[string]int64) {
+	f.t.Helper()
+	ctx := f.t.Context()
+	if got := f.groups(filter); !maps.Equal(got, want) {
+		f.t.Fatalf("causes = %v, want %v", got, want)
 	}
-	if rng.IntN(2) == 0 {
-		return strings.ToUpper(id)
+
+	for key, n := range want {
+		if strings.HasPrefix(key, "noise ") && key != "noise "+letters(0) && key != "noise "+letters(maxErrors) {
+			continue
+		}
+		filter.ErrorKeys = []string{key}
+		totals := jobstest.Must(f.Browser.Totals(ctx, filter))
+		page, _, _, err := f.Browser.Find(ctx, jobs.ListQuery{Filter: &filter, Limit: 1000})
+		jobstest.Check(f.t, err)
+		if grouped := f.groups(filter)[key]; totals.Failed != n || int64(len(page)) != n || grouped != n {
+			f.t.Errorf("key %q: %d counted, %d listed, %d grouped; want %d", key, totals.Failed, len(page), grouped, n)
+		}
 	}
-	return id
 }
 
-func TestRegroupFailures_mergesErrorsThatDifferInAnID(t *testing.T) {
+// letters spells a number without digits, which a key would mask.
+func letters(n int) string {
+	return strings.Map(func(digit rune) rune { return digit - '0' + 'g' }, fmt.Sprint(n))
+}
+
+// errorsOf returns n errors, in which # stands for a number and * for a word that differs in each.
+func errorsOf(n int, template string) (errs []string) {
+	for i := range n {
+		errs = append(errs, strings.NewReplacer("#", fmt.Sprint(i), "*", letters(i)).Replace(template))
+	}
+	return errs
+}
+
+// addCauses fails jobs with five causes, after noise jobs with an error each. It returns the jobs by cause.
+func (f *failedJobs) addCauses(noise int) map[string]int64 {
+	want := map[string]int64{
+		"KeyError: 'tax_rate'": 18, "KeyError: 'STRIPE_KEY'": 12, "no phone number for user #": 180, "no user '…' in {}": 120, otherErrors: 1,
+	}
+	for _, err := range errorsOf(noise, "noise *") {
+		want[err] = 1
+	}
+
+	errs := slices.Concat(
+		errorsOf(18, "KeyError: 'tax_rate'"), errorsOf(12, "KeyError: 'STRIPE_KEY'"),
+		errorsOf(180, "no phone number for user #"), errorsOf(120, "no user '*' in file"), []string{otherErrors},
+	)
+	rand.New(rand.NewPCG(1, 2)).Shuffle(len(errs), func(i, j int) { errs[i], errs[j] = errs[j], errs[i] })
+	f.add("r", append(errorsOf(noise, "noise *"), errs...)...)
+	return want
+}
+
+func TestErrors_namesCausesWhetherOrNotTheyHaveATally(t *testing.T) {
 	t.Parallel()
-	const many = maxErrors + 50
-	rng := rand.New(rand.NewPCG(1, 2))
+	for _, noise := range []int{0, maxErrors - 2, maxErrors + 10} {
+		f := newFailedJobs(t)
+		want := f.addCauses(noise)
+		f.checkCauses(jobs.Filter{}, want)
+		f.checkCauses(jobs.Filter{Since: time.Unix(1, 0)}, want)
+		f.checkCauses(jobs.Filter{Error: "USER 17"}, map[string]int64{"no phone number for user #": 11})
+		f.checkCauses(jobs.Filter{Error: "no user '…' in"}, map[string]int64{"no user '…' in {}": 120})
+
+		counts, _, err := f.Browser.Errors(t.Context(), jobs.Filter{}, 2)
+		jobstest.Check(t, err)
+		jobstest.Check(t, f.Browser.SampleErrors(t.Context(), jobs.Filter{}, []*KindError{&counts[1]}, 50))
+		if c := counts[1]; len(counts) != 2 || len(c.Latest) != 50 || !jobs.HasErrorKey(c.Example, "file", c.ErrorKey) {
+			t.Errorf("%d causes, the second with %d samples such as %q; want 2, and 50 of %q", len(counts), len(c.Latest), c.Example, c.ErrorKey)
+		}
+
+		groups, _, err := f.JobTable.Failures(t.Context(), 1000)
+		if err != nil || len(groups) != len(want) || groups[1].Jobs != 120 || groups[2].Error != "KeyError: 'tax_rate'" {
+			t.Errorf("the status has the groups %+v, %v; want those of %v", groups, err, want)
+		}
+	}
+}
+
+func TestErrors_groupsHashJobsByTheSameRule(t *testing.T) {
+	t.Parallel()
 	f := newFailedJobs(t)
-	var errs []string
-	for range many {
-		errs = append(errs, "no asset "+randomID(rng))
+	for i, why := range slices.Concat(errorsOf(6, `no kernel "*"`), errorsOf(2, "# workers lost"), errorsOf(1, `bad "lane"`)) {
+		j := jobs.Job{ID: jobs.ID{2, byte(i)}, V1: jobs.Value{1}, Iterations: 9}
+		jobstest.Must(f.JobTable.Enqueue(t.Context(), []jobs.Job{j}))
+		fail := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Fail(why, at()) }
+		jobstest.Must(f.JobTable.Record(t.Context(), []Fact{{ID: j.ID, Apply: fail}}))
 	}
-	f.add("many", errs...)
-	// One stale tally regroups its whole run, so each of these IDs has a run of its own.
-	ids := []string{"abcdefabcdefabcd", "12345678901234ab", "ab12345678901234", "12345678-1234-1234-1234-123456789012", "abcdefab-abcd-abcd-abcd-abcdefabcdef"}
-	for range 30 {
-		ids = append(ids, randomID(rng))
-	}
-	for i, id := range ids {
-		f.add(fmt.Sprint("single-", i), "no asset "+id)
-	}
+	f.checkCauses(jobs.Filter{}, map[string]int64{"no kernel '…'": 6, "# workers lost": 2, `bad "lane"`: 1})
+}
 
-	// For these errors, the key of the previous release equals the literal key.
-	const oldKey = "literal_error_key(" + errorAndName + ")"
+func TestErrors_examinesOnlyTheNewestJobsWithoutATally(t *testing.T) {
+	tier.Slow(t)
+	jobstest.SkipIfRace(t)
+	f := newFailedJobs(t)
+	f.add("r", errorsOf(maxErrors, "noise *")...)
+	f.add("r", "old cause")
+	f.add("r", errorsOf(maxMatches, "new cause #")...)
+
+	counts, atLeast, err := f.Browser.Errors(t.Context(), jobs.Filter{}, 200)
+	if err != nil || !atLeast || len(counts) != maxErrors+1 || counts[0].Jobs != maxMatches {
+		t.Errorf("%d causes, atLeast %v, error %v; want a lower bound without the old cause", len(counts), atLeast, err)
+	}
+	f.checkCauses(jobs.Filter{Error: "old"}, map[string]int64{"old cause": 1})
+}
+
+// BenchmarkErrors measures the overview's request at a node with 100,000 distinct errors.
+func BenchmarkErrors(b *testing.B) {
+	for _, runs := range []int{1, 1000} {
+		b.Run(fmt.Sprint("runs=", runs), func(b *testing.B) {
+			f := newFailedJobs(b)
+			errs := errorsOf(100_000, "ValueError: no user '*' in the directory, after # attempts")
+			for i, part := range slices.Collect(slices.Chunk(errs, min(len(errs)/runs, 5000))) {
+				f.add(fmt.Sprint("run", i%runs), part...)
+			}
+
+			for b.Loop() {
+				f.groups(jobs.Filter{})
+			}
+		})
+	}
+}
+
+func TestRegroupFailures_replacesTheKeysOfAnotherRelease(t *testing.T) {
+	t.Parallel()
+	f := newFailedJobs(t)
+	want := f.addCauses(0)
+
+	// 0.17.0 masked every quoted value, and kept short numbers.
 	f.reopenAfter(fmt.Sprintf(`CREATE TEMP TABLE old AS
-  SELECT n, run, iif(n > %[1]d AND n <= %[2]d, %[1]d + 1, n) AS id, iif(n > %[1]d AND n <= %[2]d, 'other errors', %[3]s) AS error
-  FROM (SELECT n, name, (SELECT run FROM tallies WHERE id = tally) AS run FROM tasks) AS t;
+  SELECT n, iif(place > %[1]d, %[1]d + 1, place) AS id, iif(place > %[1]d, 'other errors', error) AS error
+  FROM (SELECT n, mask_quoted(err) AS error, dense_rank() OVER (ORDER BY mask_quoted(err)) AS place FROM jobs);
 DELETE FROM tallies;
-INSERT INTO tallies SELECT id, '', run, '', 'k', 1, error, count(*), 0, 1, 1, 1 FROM old GROUP BY id;
-UPDATE tasks SET tally = (SELECT id FROM old WHERE n = tasks.n)`, maxErrors, many, oldKey))
+INSERT INTO tallies SELECT id, '', 'r', '', 'k', 1, error, count(*), 0, 1, 1, 1 FROM old GROUP BY id;
+UPDATE tasks SET tally = (SELECT id FROM old WHERE n = tasks.n)`, maxErrors))
 
-	want := map[string]int64{"no asset #": int64(many + len(ids))}
-	if got := f.groups(jobs.Filter{}); !maps.Equal(got, want) {
-		t.Errorf("groups = %v, want %v", got, want)
-	}
-	if got, want := f.w.tallies.byOwner[""], int64(1+len(ids)); got != want {
+	f.checkCauses(jobs.Filter{}, want)
+	if got, want := f.w.tallies.byOwner[""], int64(jobstest.Must(f.w.db.int(t.Context(), "SELECT count(*) FROM tallies"))); got != want {
 		t.Errorf("the quota counts %d tallies, want %d", got, want)
 	}
 	stale, err := f.w.db.int(t.Context(), "SELECT count(*) FROM ("+staleTalliesSQL+")")
@@ -302,14 +229,14 @@ func TestErrorFilter_matchesLiteralAndMaskedText(t *testing.T) {
 	f.add("failed", errs...)
 	var causes []string
 	for i := range maxErrors {
-		causes = append(causes, fmt.Sprint("cause ", i))
+		causes = append(causes, "cause "+letters(i))
 	}
 	f.add("overflow", causes...)
 	f.add("overflow", errs...)
 
 	for _, filter := range []jobs.Filter{{Run: "failed"}, {Run: "overflow"}, {Run: "retrying", Waiting: jobs.WaitRetrying}} {
 		for text, want := range map[string]int64{
-			"boom 'a' #": 1, "BOOM 'A' #": 1, `1 "x" in {}`: 1, "boom '…' #": 2, "boom 'a' 12345": 1, "boom 'a' 99999": 0, "boom 'c' #": 0,
+			"boom 'a' #": 1, "BOOM 'A' #": 1, `# "x" in {}`: 2, `1 "x" in file`: 1, "boom '…' #": 2, "boom 'a' 12345": 1, "boom 'a' 99999": 0, "boom 'c' #": 0,
 		} {
 			filter.Error = text
 			totals, err := f.Browser.Totals(t.Context(), filter)

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -87,7 +86,7 @@ func TestTallies_searchForLossesFindsAllAndSkipsOtherFailures(t *testing.T) {
 		facts = append(facts, Fact{ID: id, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Fail(why, at()) }})
 	}
 	for i := range maxErrors + 1 {
-		fail("crowded", "", fmt.Sprintf("rule %d: no 'order' 12345", i))
+		fail("crowded", "", "rule "+letters(i)+": no 'order' 12345")
 	}
 	const loss = "3 workers were lost while running this job; " + jobs.LossHint
 	const losses = 3
@@ -107,8 +106,8 @@ func TestTallies_searchForLossesFindsAllAndSkipsOtherFailures(t *testing.T) {
 		t.Errorf("listed %d jobs, %v; want %d", len(page), err, losses)
 	}
 	groups, _, err := s.Browser.Errors(ctx, f, 200)
-	if err != nil || len(groups) != losses {
-		t.Errorf("found %d groups, %v; want %d", len(groups), err, losses)
+	if err != nil || len(groups) != 2 || groups[0].Jobs+groups[1].Jobs != losses {
+		t.Errorf("found the groups %+v, %v; want two with %d jobs", groups, err, losses)
 	}
 	sel := &selection{Filter: f, state: jobs.StateFailed}
 	query := "SELECT count(*) FROM tallies WHERE " + sel.tallies()

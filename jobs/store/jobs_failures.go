@@ -9,7 +9,7 @@ import (
 	"workmanager/jobs"
 )
 
-// FailureGroup is the failed jobs that have the same error, apart from quoted values.
+// FailureGroup is the failed jobs that have the same cause.
 type FailureGroup struct {
 	Error   string // the error of the job Example
 	Jobs    int64
@@ -17,41 +17,51 @@ type FailureGroup struct {
 	Example jobs.ID // the job that failed most recently
 }
 
-const failuresSQL = `SELECT err, done_at, id FROM jobs WHERE ` + inEndedIndex + ` AND rank = 1 /* failed */ ORDER BY created_at DESC LIMIT ?1`
+const failuresSQL = `
+SELECT err, coalesce((SELECT name FROM tasks WHERE n = jobs.n), ''), done_at, id
+FROM jobs WHERE ` + inEndedIndex + ` AND rank = 1 /* failed */ ORDER BY created_at DESC LIMIT ?1`
 
-// Failures reads up to limit of the newest failed jobs and groups them by error, most frequent first. It
+// Failures reads up to limit of the newest failed jobs and groups them by cause, most frequent first. It
 // also returns the number of jobs read.
 func (s *JobTable) Failures(ctx context.Context, limit int) ([]FailureGroup, int64, error) {
 	if err := s.Err(); err != nil {
 		return nil, 0, err
 	}
 
-	by, examined := map[string]*FailureGroup{}, int64(0)
+	type failure struct {
+		err, key string
+		at       int64
+		id       []byte
+	}
+	var failures []failure
+	jobsByKey := map[string]int64{}
 	err := s.eachRow(ctx, failuresSQL, func(r scanner) error {
-		var text string
-		var at int64
-		var id []byte
-		if err := r.Scan(&text, &at, &id); err != nil {
-			return err
-		}
-
-		examined++
-		key := jobs.MaskQuoted(text)
-		g := by[key]
-		if g == nil {
-			g = new(FailureGroup)
-			by[key] = g
-		}
-
-		g.Jobs++
-		if last := fromMicros(at); last.After(g.LastAt) {
-			g.Error, g.LastAt = text, last
-			copy(g.Example[:], id)
-		}
-		return nil
+		var f failure
+		var name string
+		err := r.Scan(&f.err, &name, &f.at, &f.id)
+		f.key = jobs.ErrorKey(f.err, name)
+		jobsByKey[f.key]++
+		failures = append(failures, f)
+		return err
 	}, limit)
 	if err != nil {
 		return nil, 0, s.readError("group failed jobs", err)
+	}
+
+	causes := jobs.FoldErrorKeys(jobsByKey)
+	by := map[string]*FailureGroup{}
+	for _, f := range failures {
+		g := by[causes[f.key]]
+		if g == nil {
+			g = new(FailureGroup)
+			by[causes[f.key]] = g
+		}
+
+		g.Jobs++
+		if last := fromMicros(f.at); last.After(g.LastAt) {
+			g.Error, g.LastAt = f.err, last
+			copy(g.Example[:], f.id)
+		}
 	}
 
 	groups := make([]FailureGroup, 0, len(by))
@@ -62,7 +72,7 @@ func (s *JobTable) Failures(ctx context.Context, limit int) ([]FailureGroup, int
 		return cmp.Or(cmp.Compare(b.Jobs, a.Jobs), b.LastAt.Compare(a.LastAt), cmp.Compare(a.Error, b.Error))
 	})
 
-	return groups, examined, nil
+	return groups, int64(len(failures)), nil
 }
 
 const aheadSQL = `SELECT count(*) FROM (SELECT 1 FROM jobs WHERE ` + inOpenIndex + ` AND home = ?1 AND priority = ?2 AND created_at < ?3 LIMIT ?4)`

@@ -85,20 +85,20 @@ func (f *fixture) wantTotals(want jobs.Totals) {
 func TestFailures_blamesInputOrMachineAndRetriesOneGroup(t *testing.T) {
 	f := newFixture(t)
 	f.submit(1, 1)
-	f.work("w2", "no space for 'c'")
+	f.work("w2", "no space for 'c.gz'")
 	f.work("w1", "")
 	id := f.submit(1, 1)
 	f.work("w1", "bad header")
 	f.work("w2", "bad header")
 	f.submit(2, 0)
-	f.work("w2", "no space for 'a'")
-	f.work("w2", `no space for "b"`)
+	f.work("w2", "no space for 'a.gz'")
+	f.work("w2", "no space for 'b.gz'")
 
 	l := jobstest.Must(f.Failures(f.alice, jobs.Filter{}, 10)).Failures
 	if len(l) != 2 || l[0].Jobs != 2 || l[0].Verdict != api.VerdictMachine || l[1].Verdict != api.VerdictFiles {
 		t.Fatalf("failures = %+v, want 2 jobs on a bad machine and 1 bad input", l)
 	}
-	if l[0].ErrorKey != "no space for '…'" || !slices.Contains([]string{"'a'", `"b"`}, l[0].Example) || l[1].Example != "" {
+	if l[0].ErrorKey != "no space for '#'" || !slices.Contains([]string{"'a.gz'", "'b.gz'"}, l[0].Example) || l[1].Example != "" {
 		t.Errorf("failures = %+v, want an example for the group with quoted values only", l)
 	}
 	k := jobstest.Must(f.Kinds(f.alice, jobs.Filter{}, 10)).Kinds

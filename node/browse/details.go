@@ -24,7 +24,7 @@ const stderrTail = 4 << 10
 func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, err error) {
 	row, err := b.Store.TaskTable.Version(ctx, v.ID)
 	if err != nil || row == nil || row.Brief == nil || v.Task == nil {
-		return api.JobDetails{ErrorKey: jobs.MaskQuoted(v.Err)}, err
+		return api.JobDetails{ErrorKey: jobs.ErrorKey(v.Err, "")}, err
 	}
 	action, err := jobs.DecodeAction(row.Brief.Action)
 	if err != nil {
@@ -41,6 +41,7 @@ func (b *Browser) Details(ctx context.Context, v *jobs.View) (d api.JobDetails, 
 	d.Command = commandOf(&action)
 	d.Env = slices.Sorted(maps.Keys(action.Env))
 	d.ErrorKey = jobs.ErrorKey(v.Err, t.Name)
+	d.FoldedErrorKey = jobs.MaskQuoted(d.ErrorKey)
 	for _, f := range action.Files {
 		if d.Files = append(d.Files, f.Path); f.Path == d.Command[0] && f.Executable {
 			d.Command[0] = "./" + f.Path

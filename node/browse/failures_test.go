@@ -54,7 +54,7 @@ func ofKind(kind string) jobs.Order { return jobs.Order{Action: jobs.Action{Kind
 func BenchmarkFailures(b *testing.B) {
 	f := newFixture(b)
 	since := f.now
-	failures := append(numbered("ConnectionError: cannot reach 'db.internal' from shard ", 10), "")
+	failures := append(numbered("ConnectionError: cannot reach 'db.internal' with errno ", 10), "")
 	for _, kind := range numbered("kind", 20) {
 		f.finish(ofKind(kind), "w", slices.Repeat(failures, 50)...)
 	}
@@ -75,7 +75,7 @@ func TestFailures_readsABoundedNumberOfJobs(t *testing.T) {
 	const errors, kinds, each = 10, 20, 6
 	for _, worker := range numbered("w", each) {
 		for _, kind := range numbered("kind", kinds) {
-			f.finish(ofKind(kind), worker, numbered("error ", errors)...)
+			f.finish(ofKind(kind), worker, numbered("exit ", errors)...)
 		}
 	}
 	read := 0
@@ -139,5 +139,22 @@ func TestFailures_sinceSelectsCountsAndExamples(t *testing.T) {
 		if !slices.Equal(got, c.want) || !slices.Equal(list.Filters, c.filter.Names()) {
 			t.Errorf("%s: status %d, %q with the filters %q; want %q", queryOf(c.filter), status, got, list.Filters, c.want)
 		}
+	}
+}
+
+func TestFailures_foldedCauseHasAVerdictAndIsFoundFromAJob(t *testing.T) {
+	f := newFixture(t)
+	var id jobs.ID
+	for _, user := range strings.Fields("ann bob cem dee eve fay") {
+		id = f.submit(1, 1)
+		f.work("w1", "no user '"+user+"'")
+		f.work("w2", "no user '"+user+"'")
+	}
+
+	d := jobstest.Must(f.Details(f.alice, new(jobstest.Must(f.Queue.Job(f.alice, id, 0)))))
+	similar := jobs.Filter{ErrorKeys: []string{d.ErrorKey, d.FoldedErrorKey}}
+	l := jobstest.Must(f.Failures(f.alice, similar, 10)).Failures
+	if len(l) != 1 || l[0].ErrorKey != d.FoldedErrorKey || l[0].Jobs != 6 || l[0].Verdict != api.VerdictFiles {
+		t.Errorf("failures = %+v, want 6 bad inputs with the key %q", l, d.FoldedErrorKey)
 	}
 }

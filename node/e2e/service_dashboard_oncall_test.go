@@ -121,7 +121,7 @@ func TestDashboard_showsCausesSinceATime(t *testing.T) {
 	m.login("operator")
 	for state, card := range map[string]string{"failed": "#failures", "retrying": "#retries"} {
 		m.open("#/jobs?state=" + state + "&since=" + deployed)
-		m.says(card, "{'…':{'…':'…'}}", `For example: {"error":{"message":"invalid API key"}}`, "Record to update not found.")
+		m.says(card, `{"error":{"message":"invalid API key"}}`, "Record to update not found.")
 		m.checkPage(t, "the causes of the "+state+" jobs")
 		m.click("Show")
 		m.says("#list", "2 "+state+" jobs", "--since")
@@ -245,8 +245,4 @@ func (m *team) checkCrowdedList(t *testing.T) {
 	m.says("#failures", "error a", "error m")
 	m.fill("#label", "tenant-1"+kb.Enter)
 	m.says("#list", "6 failed jobs", "--label tenant-1")
-
-	m.open("#/jobs?error_key=other+errors")
-	m.says("#list", "0 failed jobs")
-	m.lacks("#list", "--error")
 }

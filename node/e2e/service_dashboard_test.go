@@ -261,7 +261,7 @@ func TestDashboard_pages(t *testing.T) {
 		b.do(chromedp.Evaluate[chromedp.Void](`document.querySelector("#hosts tbody a").click()`)) // the columns move as jobs end
 		b.says("#run", "1 of 4 completed", "2 failed", "1 running")
 		b.holds(30*time.Second, `getComputedStyle(document.querySelector("#run .running")).strokeDasharray !== "none"`)
-		b.says("#failures li", "2", "no key '…'", `For example: no key "k`)
+		b.says("#failures li", "2", `no key "#"`, `For example: no key "k`)
 		page := ask[string](b, `location.hash`)
 		b.open("#/")
 		b.says("#machines", "1 program worker, 2 cores for hash jobs")

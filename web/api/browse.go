@@ -36,6 +36,9 @@ type JobDetails struct {
 	ErrorKey   string      `json:"error_key,omitempty"`
 	Cost       float64     `json:"cost,omitempty"` // dollars for all attempts, if the fleet's price is known
 
+	// FoldedErrorKey is ErrorKey without its quoted values. GET /v1/failures lists the job under one of the two.
+	FoldedErrorKey string `json:"folded_error_key,omitempty"`
+
 	Stdin string `json:"stdin,omitempty"` // the source of the program's stdin; "" for none
 	Dir   string `json:"dir,omitempty"`   // the run's working directory
 
@@ -102,8 +105,8 @@ const (
 
 // Failure is a group of jobs that failed with the same error.
 type Failure struct {
-	ErrorKey  string    `json:"error_key"`         // the error, with {} for the job's name, # for IDs and long numbers, and '…' for quoted values
-	Example   string    `json:"example,omitempty"` // the values that '…' stands for in a recent job's error
+	ErrorKey  string    `json:"error_key"`         // the error, with {} for the job's name, # for values, and '…' for quoted values that vary
+	Example   string    `json:"example,omitempty"` // the quoted values in a recent job's error
 	Jobs      int64     `json:"jobs"`
 	Kinds     []string  `json:"kinds"`
 	Workers   []string  `json:"workers"` // workers that ran the latest failed jobs

@@ -93,8 +93,11 @@ function whyNoOutput(j) {
 }
 
 function Failure({ j }) {
-  const sameError = { kind: j.kind, error_key: j.error_key };
-  const group = useData(j.error_key && "v1/failures" + query(sameError), 10)[0]?.failures[0];
+  // Whether the job's quoted values are part of its cause depends on the other jobs that differ only in them.
+  const keys = [j.error_key, j.folded_error_key];
+  const [similar] = useData(j.error_key && "v1/failures" + query({ kind: j.kind, error_key: keys, limit: 200 }), 10);
+  const group = similar?.failures.find((failure) => keys.includes(failure.error_key));
+  const sameError = { kind: j.kind, error_key: group?.error_key };
   const isErrorPage = j.input?.type === "text/html" && !/\.x?html?$/i.test(j.name);
   return html`<p class="name">${errorText(j.error)}</p>
     <p>${isErrorPage && html`<strong class="warn">▲ The input looks like HTML. </strong>`}

@@ -45,7 +45,7 @@ func listByError(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *cli
 	}
 
 	if l.AtLeast {
-		ui.Say("only the first 10,000 jobs were counted; filter with --kind to see the rest")
+		ui.Say("some counts are lower bounds, since only 10,000 jobs were examined; filter with --kind or --since to see the rest")
 	}
 	if l.More {
 		ui.Say("more errors match; filter with --kind or --run, or raise --limit (at most %d)", maxErrorGroups)

@@ -818,7 +818,7 @@ class FilterTest(NodeTest):
             else:
                 self.work_until_ended([failed], handler)
 
-            for where in {"name": "Übel"}, {"search": "ÜB"}, {"error": "no user '…' in {}, pid #"}, {"error": "'ann'"}:
+            for where in {"name": "Übel"}, {"search": "ÜB"}, {"error": "no user 'ann' in Übel"}, {"error": "'ann'"}:
                 self.assertEqual(self.names(**where), ["Übel"], where)
             for where in {"name": "ÜBEL"}, {"name": "übel"}, {"search": "üb"}, {"error": "12399"}:
                 self.assertEqual(self.names(**where), [], where)
@@ -843,23 +843,10 @@ class FilterTest(NodeTest):
             fake.wait(fake.submit(self.kind, error, name="Übel", label=str(index)))
             submitted.append(self.submit(error, name="Übel", label=str(index)))
         self.work_until_ended(submitted, handler)
-        groups = self.client._json("GET", "/v1/failures", {"kind": self.kind})["failures"]
         self.assertEqual(select(fake, "100234"), ["0"])
-        for text in cases["texts"] + [group["error_key"] for group in groups]:
+        for text in cases["texts"]:
             with self.subTest(text):
                 self.assertEqual(select(fake, text), select(self.client, text))
-
-    def test_fake_masks_ids_in_any_case_and_context(self):
-        def handler(job):
-            raise workmanager.Permanent(job.input.decode())
-
-        uuids = [uuid.uuid5(uuid.NAMESPACE_OID, str(seed)) for seed in range(20)]
-        ids = [form for value in uuids for form in (str(value), value.hex, value.hex[:16])]
-        ids += [value.upper() for value in ids]
-        fake = workmanager.FakeClient({self.kind: handler})
-        for value in ids:
-            fake.wait(fake.submit(self.kind, f"bad cafe {value}: a_{value}.png, /{value}?q=%20{value} faded"))
-        self.assertEqual(len(list(fake.jobs(error="bad cafe #: a_#.png, /#?q=%# faded"))), len(ids))
 
     def test_fake_cancel_releases_none_of_its_targets(self):
         class DrainingLock:

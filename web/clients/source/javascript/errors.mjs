@@ -8,8 +8,8 @@ import { inspect, types } from "node:util";
 const MAX_CAUSES = 20; // errors in one stack trace
 
 // A node's limits, which FakeClient enforces.
-export const MIN_LONG_ERROR = 1000; // bytes
-export const ERROR_GAP = " […] ";
+const MIN_LONG_ERROR = 1000; // bytes
+const ERROR_GAP = " […] ";
 
 /** A request failed. status and code are the API's, or 0 and "" if no node responded. */
 export class WorkmanagerError extends Error {
@@ -174,7 +174,7 @@ function innermostCause(thrown) {
  * @param {string} text
  * @param {number} bytes
  */
-export function truncate(text, bytes) {
+function truncate(text, bytes) {
   return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(bytes)).read);
 }
 
@@ -183,7 +183,7 @@ export function truncate(text, bytes) {
  * @param {string} text
  * @param {number} bytes
  */
-export function lastBytes(text, bytes) {
+function lastBytes(text, bytes) {
   const end = Buffer.from(text).subarray(-bytes);
   return end.subarray(end.findIndex((byte) => (byte & 0xc0) !== 0x80)).toString();
 }

@@ -8,14 +8,10 @@ import { bulkCalls } from "./bulk.mjs";
 import { Client, DELAYED_STATES, fakeAccess, WAITING_STATES } from "./client.mjs";
 import { isDue, optionSeconds, parseDelay, segment } from "./encoding.mjs";
 import {
-  ERROR_GAP,
   invalid,
   JobFailed,
-  lastBytes,
-  MIN_LONG_ERROR,
   SubmitFailed,
   timeoutError,
-  truncate,
   warnOnStderr,
   WorkmanagerError,
 } from "./errors.mjs";
@@ -54,13 +50,6 @@ import { encode } from "./values.mjs";
 const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now";
 
 const STATES = ["queued", "leased", "completed", "failed", "cancelled", ...WAITING_STATES];
-const NUMBER_PATTERN = "0x[0-9a-fA-F]+|[0-9]{4,}";
-const ID_PATTERN = "[0-9a-fA-F]{8,}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|[0-9a-fA-F]{16,}";
-const LITERAL_KEY_BYTES = 200;
-const KEY_HEAD_BYTES = 400;
-const KEY_TAIL_BYTES = 120;
-const CLOSING_MARKS = { "'": "'", '"': '"', "`": "`'", "‘": "’", "“": "”", "„": "“”", "«": "»", "»": "«", "「": "」" };
-const WORD_CHARACTERS = String.raw`\p{Nd}\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}`;
 
 /**
  * @typedef {object} FakeJob
@@ -377,7 +366,7 @@ export class FakeClient extends Client {
       run: () => false,
       name: (text) => text === name,
       q: (text) => lowerASCII(name).startsWith(lowerASCII(text)) || (text.length >= 4 && job.id.startsWith(text.toLowerCase())),
-      error: (text) => errorContains(error, name, text),
+      error: (text) => lowerASCII(error).includes(lowerASCII(text)),
       since: () => Date.parse(job.created_at) >= since,
     };
     return Object.entries(params).every(([param, value]) => conditions[param](value));
@@ -547,69 +536,4 @@ export class FakeClient extends Client {
 /** @param {string} text */
 function lowerASCII(text) {
   return text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
-}
-
-/**
- * Reports whether an error or one of its keys contains the text of a filter.
- * @param {string} error
- * @param {string} jobName
- * @param {string} text
- */
-function errorContains(error, jobName, text) {
-  const forms = [error, errorKey(error, jobName), literalErrorKey(error, jobName)];
-  return forms.some((form) => lowerASCII(form).includes(lowerASCII(text)));
-}
-
-/**
- * Returns the text by which a node groups an error. It follows ErrorKey in jobs/errorkey.go.
- * @param {string} error
- * @param {string} jobName
- */
-function errorKey(error, jobName) {
-  if (Buffer.byteLength(error) < MIN_LONG_ERROR) return maskError(error, jobName);
-  const [head, ...rest] = error.split(ERROR_GAP);
-  const tail = rest.join(ERROR_GAP);
-  return truncate(maskError(head, jobName), KEY_HEAD_BYTES) + ERROR_GAP + lastBytes(maskError(tail, jobName), KEY_TAIL_BYTES);
-}
-
-/**
- * Returns the key that keeps IDs and quoted values. It follows LiteralErrorKey in jobs/errorkey.go.
- * @param {string} error
- * @param {string} jobName
- */
-function literalErrorKey(error, jobName) {
-  return truncate(maskVolatile(error, jobName, NUMBER_PATTERN), LITERAL_KEY_BYTES);
-}
-
-/**
- * Replaces the job's name with {}, and each match of pattern with #.
- * @param {string} error
- * @param {string} jobName
- * @param {string} pattern
- */
-function maskVolatile(error, jobName, pattern) {
-  const key = Buffer.byteLength(jobName) > 3 ? error.replaceAll(jobName, "{}") : error;
-  return key.replaceAll("\0", "").replace(new RegExp(pattern, "g"), "#");
-}
-
-/**
- * @param {string} error
- * @param {string} jobName
- */
-function maskError(error, jobName) {
-  const key = maskVolatile(error, jobName, `${ID_PATTERN}|${NUMBER_PATTERN}`);
-  const word = `[${WORD_CHARACTERS}]`;
-  const canOpen = `(?<!${word})|(?<=[bru])(?<!${word}.)`; // not after a word, unless that is a prefix as in b'x'
-  const quotes = Object.entries(CLOSING_MARKS).map(quotePattern).join("|");
-  return key.replace(new RegExp(`(?:${canOpen})(?:${quotes})`, "gsu"), "'…'");
-}
-
-/**
- * Returns the pattern of a quoted value: with escapes, else without, else long and truncated.
- * @param {[string, string]} marks The opening mark, and those that can close it.
- */
-function quotePattern([opening, closing]) {
-  const ends = [...closing].map((mark) => String.raw`${mark}(?![${WORD_CHARACTERS}${mark}\\$])`);
-  const closed = [String.raw`(?:\\.|[^\\])*?`, ".*?"].flatMap((value) => ends.map((end) => value + end));
-  return `${opening}(?:${closed.join("|")}|[^ ].{63,})`;
 }

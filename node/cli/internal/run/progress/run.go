@@ -152,14 +152,14 @@ func (s *Run) Waiting(why string) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before := screen.ErrorPattern(s.count.waitReason, "")
+	before := jobs.MaskQuoted(jobs.ErrorKey(s.count.waitReason, ""))
 	s.count.waitReason = why
 	if why == "" {
 		return
 	}
 	// Without a bar, print the reason as a line, unless it differs from the previous one only in numbers or quoted
 	// values.
-	if !s.console.HasBar() && screen.ErrorPattern(why, "") != before {
+	if !s.console.HasBar() && !jobs.HasErrorKey(why, "", before) {
 		s.pendingLines = append(s.pendingLines, time.Now().Format(time.TimeOnly)+" "+display.Printable(why))
 	}
 	if s.cfg.Elsewhere && !s.hasHinted && strings.Contains(why, "no worker offers") {

@@ -157,6 +157,11 @@ func TestSummary_text(t *testing.T) {
 		many = append(many, failed("in/"+name, fmt.Sprintf("exit 1: %s: invalid data at 0x%x", name, 0xabc0+i), ""))
 	}
 	slowest, largest := run.Peak{Input: "a\x1b[2J.wav", Seconds: 80}, run.Peak{Input: "b.wav", Usage: jobs.Usage{MaxRSSBytes: 200 << 20}}
+	var causes []failure
+	for _, user := range strings.Fields("ann bob cem dee eve fay") {
+		causes = append(causes, failed("x", "exit 1: no user '"+user+"'", ""), failed("x", "exit 1: KeyError: 'tax_rate'", ""))
+	}
+	causes = append(causes, failed("x", "exit 1: KeyError: 'STRIPE_KEY'", ""), failed("1", "exit 1: HTTP 404", ""), failed("2", "exit 1: HTTP 503", ""))
 	var different []failure
 	for i := range 14 {
 		different = append(different, failed("x", "exit 1: "+strings.Repeat("y", i+1), ""))
@@ -200,6 +205,17 @@ Details:  workmanager job get ` + id},
 
   22 x exit 1: tape-0388a.wav: invalid data at 0xabc0  in/tape-0388a.wav, ...
    7 x exit 1: No space left on device                 disk-0.wav, ...
+
+Run the same command again to retry the failed jobs.
+Details:  workmanager job get ` + id},
+		{"causes", summary{sum: run.Summary{Failed: 15}, took: time.Second, failures: causes}, `
+0 of 15 done in 1s. 15 failed:
+
+  6 x exit 1: no user 'ann'           x, ...
+  6 x exit 1: KeyError: 'tax_rate'    x, ...
+  1 x exit 1: KeyError: 'STRIPE_KEY'  x
+  1 x exit 1: HTTP 404                1
+  1 x exit 1: HTTP 503                2
 
 Run the same command again to retry the failed jobs.
 Details:  workmanager job get ` + id},
