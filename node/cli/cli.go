@@ -61,7 +61,7 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 
 	reordered, err := reorderArgs(app, args)
 	if err == nil && !isCompletionRequest(args) {
-		err = checkGuardFlags(ui, app, reordered)
+		err = checkGuardFlags(app, reordered)
 	}
 	if err == nil {
 		err = app.RunContext(ctx, reordered)

@@ -8,7 +8,7 @@ import (
 	"workmanager/node/cli/internal/term"
 )
 
-// guardFlags lists, by command, the flags that restrict or protect something, and that have no effect if they are
+// guardFlags lists, by command, the flags that restrict or protect something, and that would have no effect if they were
 // empty. An empty value usually comes from an unset shell variable. Filters have their own rule; see addFilter.
 var guardFlags = map[string][]string{
 	"doctor":       {"keys", "cluster"},
@@ -21,18 +21,14 @@ var guardFlags = map[string][]string{
 	"verify":       {"job", "key", "receipt"},
 }
 
-// checkGuardFlags warns of each empty guard flag in args, the result of reorderArgs. Scripts may pass optional
-// values, so only verify refuses one: its exit code would claim a check that it has not made.
-func checkGuardFlags(ui *term.Terminal, app *cli.App, args []string) error {
+// checkGuardFlags refuses an empty guard flag in args, the result of reorderArgs. An empty environment variable counts
+// as unset.
+func checkGuardFlags(app *cli.App, args []string) error {
 	command, values := givenFlags(app, args)
 	for _, name := range guardFlags[command] {
-		if value, ok := values[name]; !ok || value != "" {
-			continue
+		if value, isGiven := values[name]; isGiven && value == "" {
+			return term.Usagef("--%s is empty; give a value or omit the flag", name)
 		}
-		if command == "verify" {
-			return term.Usagef("--%s is empty, so its check would be skipped; give a value or omit the flag", name)
-		}
-		ui.Warn("--" + name + " is empty, so it has no effect; give a value or omit the flag")
 	}
 	return nil
 }

@@ -2,9 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"encoding/json"
-	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -14,23 +11,21 @@ import (
 )
 
 // checkLine applies checkGuardFlags to a line in which EMPTY stands for an empty word.
-func checkLine(t *testing.T, line string) (stderr string, err error) {
+func checkLine(t *testing.T, line string) error {
 	t.Helper()
 	app := testApp()
 	args, err := reorderArgs(app, wordsOf(line))
 	if err != nil {
 		t.Fatalf("%s: %v", line, err)
 	}
-	var log bytes.Buffer
-	err = checkGuardFlags(&term.Terminal{Stderr: &log}, app, args)
-	return log.String(), err
+	return checkGuardFlags(app, args)
 }
 
 func wordsOf(line string) []string {
 	return strings.Split("workmanager "+strings.ReplaceAll(line, "EMPTY", ""), " ")
 }
 
-func TestGuardFlag_emptyValueIsReported(t *testing.T) {
+func TestGuardFlag_emptyValueIsRefused(t *testing.T) {
 	for command, flags := range guardFlags {
 		for _, flag := range flags {
 			if !slices.Contains(commandsWithFlag(flag, testApp().Commands, ""), command) {
@@ -38,47 +33,32 @@ func TestGuardFlag_emptyValueIsReported(t *testing.T) {
 			}
 			for _, form := range []string{"COMMAND --FLAG EMPTY", "COMMAND file -FLAG=", "--FLAG EMPTY COMMAND"} {
 				line := strings.NewReplacer("COMMAND", command, "FLAG", flag).Replace(form)
-				report, err := checkLine(t, line)
-				if err != nil {
-					report = err.Error()
-				}
-				if !strings.Contains(report, "--"+flag+" is empty") || (err != nil) != (command == "verify") {
-					t.Errorf("%s: got %q and error %v, want a report of the flag, as an error only for verify", line, report, err)
+				if err := checkLine(t, line); err == nil || !strings.Contains(err.Error(), "--"+flag+" is empty") {
+					t.Errorf("%s: got error %v, want a refusal of the flag", line, err)
 				}
 			}
 		}
 	}
 }
 
-func TestGuardFlag_warningJoinsAJSONError(t *testing.T) {
-	for _, line := range []string{"token create --worker=", "enqueue --key=", "pull --key=", "schedule set --zone="} {
-		_, _, stderr := runLine(t, line+" -o json --nosuch")
-		var got struct {
-			Error    struct{ Code string }
-			Warnings []string
-		}
-		if err := json.Unmarshal([]byte(stderr), &got); err != nil || got.Error.Code != "usage" || len(got.Warnings) != 1 {
-			t.Errorf("%s: got %q, want one JSON document with an error and a warning", line, stderr)
+func TestGuardFlag_onlyAnEmptyVariableMeansNoKeys(t *testing.T) {
+	t.Setenv("WORKMANAGER_KEYS", "")
+	for line, want := range map[string]int{"node --check --keys=": term.ExitUsage, "node --check": term.ExitDone} {
+		if code, _, stderr := runLine(t, line); code != want {
+			t.Errorf("%s: got exit code %d and %q, want %d", line, code, stderr, want)
 		}
 	}
 }
 
-func TestGuardFlag_nodeLogsTheWarning(t *testing.T) {
-	code, _, stderr := runLine(t, "node --check --keys=")
-	if code != 0 || !strings.Contains(stderr, `"level":"WARN","msg":"--keys is empty`) {
-		t.Errorf("got exit code %d and %q, want 0 and a warning", code, stderr)
-	}
-}
-
-func TestGuardFlag_otherEmptyValuesAreQuiet(t *testing.T) {
+func TestGuardFlag_otherEmptyValuesAreAccepted(t *testing.T) {
 	t.Setenv("WORKMANAGER_KEY", "")
 	t.Setenv("WORKMANAGER_KEYS", "")
 	for _, line := range []string{
 		"node --gossip EMPTY", "results --after EMPTY", "verify --token EMPTY --ca EMPTY", "verify --key= --key k",
 		"enqueue --label --key=", "enqueue -- --key=", "run file -- program --halt EMPTY", "parallel run --halt=",
 	} {
-		if stderr, err := checkLine(t, line); stderr != "" || err != nil {
-			t.Errorf("%s: got %q and error %v, want neither", line, stderr, err)
+		if err := checkLine(t, line); err != nil {
+			t.Errorf("%s: %v", line, err)
 		}
 	}
 }
@@ -95,17 +75,5 @@ func TestVerify_emptyValueIsRefused(t *testing.T) {
 		if code != term.ExitUsage || !strings.Contains(out.String(), "is empty") {
 			t.Errorf("verify %s: got exit code %d and %q, want a refusal", line, code, &out)
 		}
-	}
-}
-
-func TestGuardFlag_warningJoinsTheSummaryOfARun(t *testing.T) {
-	t.Chdir(t.TempDir())
-	t.Setenv("XDG_STATE_HOME", t.TempDir())
-	jobstest.Check(t, os.WriteFile("file", nil, 0o600))
-
-	out, err := exec.CommandContext(t.Context(), "workmanager", "run", "--halt=", "-o", "json", "file", "--", "cat").CombinedOutput()
-	var got struct{ Warnings []string }
-	if err != nil || json.Unmarshal(out, &got) != nil || !strings.Contains(strings.Join(got.Warnings, ""), "--halt is empty") {
-		t.Errorf("got %q and error %v, want one JSON document with the warning", out, err)
 	}
 }

@@ -80,7 +80,7 @@ const exitCodesHelp = `Exit codes:
 if a check fails.
 
 With -o json, errors are printed on stderr as {"error":{"code","message","hint"}}.
-Warnings of empty flags and unknown variables are in that object's list "warnings",
+Warnings, as of unknown variables, are in that object's list "warnings",
 also after a success. A command that runs until it is stopped warns at once.
 `
 
