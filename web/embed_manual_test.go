@@ -165,6 +165,28 @@ func TestManual_restartsEveryWorker(t *testing.T) {
 }
 
 // TestManual follows every link of every page as a node serves it, anchors included.
+// A command can restrict only a file that is its own stdout, and not one behind a pipe, ssh or exec.
+func TestManual_storesNoStreamedBackupReadableByOthers(t *testing.T) {
+	indirect := regexp.MustCompile(`backup .*--out - \|.*>|exec .*backup .*--out - >`)
+	found := 0
+	for _, page := range jobstest.Must(filepath.Glob("docs/*.md")) {
+		for block := range strings.SplitSeq(string(readFile(t, page)), "```") {
+			at := indirect.FindStringIndex(block)
+			if at == nil {
+				continue
+			}
+
+			found++
+			if !strings.Contains(block[:at[0]], "umask 077") {
+				t.Errorf("%s: no umask 077 before %q", page, block[at[0]:at[1]])
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("the manual has no such recipe")
+	}
+}
+
 func TestManual(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	t.Parallel()

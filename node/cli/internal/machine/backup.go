@@ -167,6 +167,7 @@ func backUpToStdout(c *cli.Context, ui *term.Terminal, dir string, rotation node
 		return node.BackupInfo{}, term.Usagef("--out - writes binary data, and stdout is a terminal: redirect it to a file or a pipe")
 	}
 
+	ui.RestrictStdout()
 	ui.UncheckStdout()
 	defer term.CatchSIGPIPE()() // so that the temporary files are deleted
 	return backup.Stream(c.Context, dir, ctxio.Writer(c.Context, ui.Stdout), time.Now())

@@ -98,6 +98,7 @@ func runInit(c *cli.Context, ui *term.Terminal) error {
 		return err
 	}
 
+	ui.RestrictStdout()
 	if err := printKeys(ui, term.Format(c), dir, hosts, made); err != nil {
 		return lostTokenError(err, "delete the new keys in "+term.ShellLine(dir)+", and repeat the command")
 	}

@@ -101,6 +101,8 @@ func tokenCreate(c *cli.Context, ui *term.Terminal) error {
 	if err != nil {
 		return err
 	}
+
+	ui.RestrictStdout()
 	if err := printToken(ui.Stdout, term.Format(c), t, text); err != nil {
 		return lostTokenError(err, "remove it with "+term.ShellLine("workmanager", "token", "revoke", "--keys", dir, t.ID))
 	}

@@ -46,6 +46,7 @@ func serveDashboard(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode)
 		return &term.Failure{Exit: term.ExitFailed, Code: "failed", Err: err, Hint: "without --listen, 'workmanager dashboard' picks a free port"}
 	}
 
+	ui.RestrictStdout() // the URL has a token
 	ui.UncheckStdout()
 	defer term.CatchSIGPIPE()() // "dashboard | head -1" keeps serving
 	if term.Format(c) == term.FormatTable {

@@ -3,6 +3,7 @@ package term
 import (
 	"fmt"
 	"io"
+	"os"
 	"sync/atomic"
 
 	"workmanager/node/cli/internal/screen"
@@ -22,6 +23,29 @@ func (t *Terminal) CheckStdout() (firstError func() error) {
 func (t *Terminal) UncheckStdout() {
 	if w, ok := t.Stdout.(*checkedWriter); ok {
 		t.Stdout = w.Writer
+	}
+}
+
+// RestrictStdout makes stdout readable only by its owner, for a command that is about to write a secret. It changes
+// only an empty regular file, such as the shell creates for ">FILE". A file with contents may be a shared log.
+func (t *Terminal) RestrictStdout() {
+	stdout := t.Stdout
+	if w, ok := stdout.(*checkedWriter); ok {
+		stdout = w.Writer
+	}
+	f, ok := stdout.(*os.File)
+	if !ok {
+		return
+	}
+
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Size() > 0 {
+		return
+	}
+
+	const ownerOnly = 0o600
+	if err := f.Chmod(ownerOnly); err != nil && info.Mode().Perm()&^ownerOnly != 0 {
+		t.Warn(fmt.Sprintf("other users may be able to read the secret in the output: %v", err))
 	}
 }
 

@@ -52,7 +52,7 @@ func (t *Terminal) Say(format string, args ...any) {
 	fmt.Fprintln(t.Stderr, line)
 }
 
-// Warn warns of a mistake in the command line or the environment.
+// Warn warns of a mistake in the environment of a command.
 func (t *Terminal) Warn(message string) {
 	switch {
 	case t.HoldsWarnings:
