@@ -98,10 +98,30 @@ func TestDeploy_package(t *testing.T) {
 	})
 
 	t.Run("install_upgrade_purge", func(t *testing.T) {
-		harness.Need(t, true, "dpkg", "systemd-sysusers", "systemd-tmpfiles", "deb-systemd-helper")
+		harness.Need(t, true, "dpkg", "systemd-sysusers", "systemd-tmpfiles", "systemctl", "deb-systemd-helper")
 		const dpkg = `dpkg --root="$PWD/root" --log=dpkg.log --force-script-chrootless --force-depends `
-		prints(t, `mkdir -p root/var/lib/dpkg; `+dpkg+`-i dist/*.deb; find root/etc/systemd -type l`,
-			"multi-user.target.wants/workmanager.service", "timers.target.wants/workmanager-backup.timer")
+		const links, settings = `find root/etc/systemd -type l`, "root/etc/workmanager/node.env"
+		units := []string{"multi-user.target.wants/workmanager.service", "timers.target.wants/workmanager-backup.timer"}
+
+		// Neither the first installation nor its upgrade enables a unit, and the node refuses to start without keys.
+		for range 2 {
+			harness.OutputIn(t, dir, `mkdir -p root/var/lib/dpkg root/etc/systemd; `+dpkg+`-i dist/*.deb`)
+			if got := harness.OutputIn(t, dir, links+`; grep ^WORKMANAGER_ `+settings); got != "WORKMANAGER_KEYS=/etc/workmanager/keys" {
+				t.Errorf("the enabled units and the settings are %q, want only WORKMANAGER_KEYS", got)
+			}
+		}
+		prints(t, `. `+settings+`; ! WORKMANAGER_KEYS=$PWD/root$WORKMANAGER_KEYS deb/usr/bin/workmanager node --check 2>&1`, "root/etc/workmanager/keys")
+
+		for _, page := range []string{"install.md", "pair.md"} {
+			_, enable, _ := strings.Cut(harness.ReadText(t, "../../web/docs/"+page), "systemctl enable --now ")
+			enable, _, _ = strings.Cut(enable, "\n")
+			prints(t, links+` -delete; systemctl --root=root enable `+enable+`; `+links, units...)
+		}
+
+		// An upgrade keeps a node that runs with the shipped settings, and so without keys.
+		prints(t, `cp deb/etc/workmanager/node.env `+settings+`; `+dpkg+`-i dist/*.deb; `+links, units...)
+		harness.OutputIn(t, dir, `cmp deb/etc/workmanager/node.env `+settings+` && ! grep ^WORKMANAGER_ `+settings)
+
 		owner := harness.OutputIn(t, dir, `grep ^workmanager: root/etc/passwd | cut -d: -f3`) + " 700"
 		prints(t, `stat -c '%u %a' root/var/lib/workmanager root/var/backups/workmanager`, owner+"\n"+owner)
 

@@ -10,8 +10,8 @@ license: MIT
 description: |
   workmanager is a replicated job queue that launches its own EC2 workers
   It runs hash jobs, the handlers of an application, and shell commands that
-  resume after a crash. The package starts a node on loopback and backs it up
-  daily.
+  resume after a crash. The package has systemd units for a node and its daily
+  backup, and enables neither.
 depends:
   - systemd | systemd-standalone-sysusers | systemd-sysusers
   - systemd | systemd-standalone-tmpfiles | systemd-tmpfiles

@@ -13,13 +13,24 @@ if [ -e "${DPKG_ROOT:-}/etc/apparmor.d/abi/4.0" ]; then
 	[ -e "$profile" ] || [ -L "$profile" ] || ln -s /usr/share/workmanager/apparmor "$profile"
 	if [ -z "${DPKG_ROOT:-}" ] && aa-enabled --quiet 2>/dev/null; then
 		apparmor_parser --replace --skip-read-cache "$profile" ||
-			echo "workmanager: cannot load $profile: registered programs may run without a sandbox; see 'workmanager doctor'" >&2
+			echo "workmanager: cannot load $profile: registered programs may fail for lack of a sandbox; see 'workmanager doctor'" >&2
 	fi
 fi
 
-# A unit that the administrator has disabled stays disabled.
+# $2 is the version that was last configured.
+is_first_install=''
+[ "$1" != configure ] || [ -n "${2:-}" ] || is_first_install=yes
+
+# A new node requires keys. The shipped node.env cannot set them: an upgrade would install it for a node that has none.
+settings=${DPKG_ROOT:-}/etc/workmanager/node.env
+if [ -n "$is_first_install" ] && ! grep -q '^WORKMANAGER_KEYS=' "$settings"; then
+	printf '\n# The node does not start until its keys are here.\nWORKMANAGER_KEYS=/etc/workmanager/keys\n' >>"$settings"
+	echo 'workmanager: to start a node, create its keys and enable it: see /usr/share/doc/workmanager/install.md'
+fi
+
+# A unit stays disabled until the administrator enables it.
 for unit in workmanager.service workmanager-backup.timer; do
-	if deb-systemd-helper --quiet was-enabled $unit; then
+	if [ -z "$is_first_install" ] && deb-systemd-helper --quiet was-enabled $unit; then
 		deb-systemd-helper enable $unit
 	else
 		deb-systemd-helper update-state $unit
@@ -28,6 +39,6 @@ done
 
 if [ -z "${DPKG_ROOT:-}" ] && [ -d /run/systemd/system ]; then
 	systemctl daemon-reload
-	deb-systemd-invoke restart workmanager.service workmanager-backup.timer ||
+	[ -n "$is_first_install" ] || deb-systemd-invoke restart workmanager.service workmanager-backup.timer ||
 		echo "workmanager: the node did not start: see 'journalctl -u workmanager' and /etc/workmanager/node.env" >&2
 fi
