@@ -71,14 +71,12 @@ read_flags() {
 	[ -z "$allow" ] || need_value --allow-cidr "$allow" '--allow-cidr none closes the API'
 }
 
-# check_empty FLAG VALUE refuses a blank value. It refuses an empty one, or warns, if omitting the flag is unsafe.
+# check_empty FLAG VALUE refuses a blank value. It also refuses an empty one, if omitting the flag is unsafe.
 check_empty() {
 	case $1=$2 in
 	--allow-cidr=*) ;; # read_flags checks all ranges together
-	--subnets=) need_value "$@" ;; # it would mean the default VPC
-	--budget-per-day= | --max-workers= | --kms-key= | --instance-profile= | --cluster= | --ami= | --region=)
-		note "warning: $1 is empty, so it is treated as omitted" ;;
-	*=?*) need_value "$@" ;;
+	--subnets= | --budget-per-day= | --max-workers= | --kms-key= | --instance-profile= | --cluster= | --ami= | --region= | *=?*)
+		need_value "$@" ;;
 	esac
 }
 

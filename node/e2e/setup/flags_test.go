@@ -23,7 +23,7 @@ var helpFlag = regexp.MustCompile(`(?m)^  (--[a-z-]+)(?:, (--[a-z-]+))?( [A-Z])?
 func TestDeploy_missingValueNeverDropsGuardSilently(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	const refused, warns, quiet = "refused", "warns", "quiet"
+	const refused, quiet = "refused", "quiet"
 
 	// The default state folder has a deployment. A script ends at its first call to AWS.
 	home := t.TempDir()
@@ -45,8 +45,6 @@ func TestDeploy_missingValueNeverDropsGuardSilently(t *testing.T) {
 		flag := strings.TrimSuffix(args[0], "=")
 		got := "another failure"
 		switch calledAWS := strings.Contains(out, "AWS was called"); {
-		case calledAWS && strings.Contains(out, "warning: "+flag):
-			got = warns
 		case calledAWS:
 			got = quiet
 		case cmd.ProcessState.ExitCode() == 2 && strings.HasPrefix(out, script+": "+flag):
@@ -61,8 +59,8 @@ func TestDeploy_missingValueNeverDropsGuardSilently(t *testing.T) {
 		"teardown.sh": {"--state": refused, "--cluster": refused},
 		"setup.sh": {
 			"--state": refused, "--allow-cidr": refused, "--subnets": refused, "--set": refused,
-			"--budget-per-day": warns, "--max-workers": warns, "--kms-key": warns, "--instance-profile": warns, "--cluster": warns,
-			"--ami": warns, "--region": warns,
+			"--budget-per-day": refused, "--max-workers": refused, "--kms-key": refused, "--instance-profile": refused, "--cluster": refused,
+			"--ami": refused, "--region": refused,
 		},
 	} {
 		flags := []string{"-h", "--help", "-y", "--region=", "--region=us-east-1"}
@@ -92,7 +90,7 @@ func TestDeploy_missingValueNeverDropsGuardSilently(t *testing.T) {
 	}
 
 	check(refused, "teardown.sh", "--cluster=")
-	check(warns, "setup.sh", "--budget-per-day=")
+	check(refused, "setup.sh", "--budget-per-day=")
 	check(refused, "setup.sh", "--allow-cidr=", "--allow-cidr=")
 	check(quiet, "setup.sh", "--allow-cidr=", "--allow-cidr=198.51.100.0/24")
 	check(quiet, "setup.sh", "--allow-cidr", "none")
