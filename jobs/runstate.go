@@ -223,9 +223,8 @@ func (r *Row) View(now time.Time) View {
 
 // WorkerOffer describes a worker that asks for jobs of Kind or, if Kind is "", for any job of Owner.
 type WorkerOffer struct {
-	Kind       string `json:"kind,omitempty"`
-	Owner      string `json:"owner,omitempty"`
-	Worker     string `json:"worker"`
-	Has        Needs  `json:"has,omitzero"`         // the worker's resources
-	Unconfined string `json:"unconfined,omitempty"` // why the worker runs programs without a sandbox, or ""
+	Kind   string `json:"kind,omitempty"`
+	Owner  string `json:"owner,omitempty"`
+	Worker string `json:"worker"`
+	Has    Needs  `json:"has,omitzero"` // the worker's resources
 }

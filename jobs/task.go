@@ -574,8 +574,6 @@ type LeaseQuery struct {
 	// EnforceTimeout makes the node fail an attempt that exceeds the job's timeout. It is for workers
 	// that may not stop the job themselves.
 	EnforceTimeout bool
-	// Unconfined is why the worker runs registered programs without a sandbox, or "".
-	Unconfined string
 }
 
 // TaskLease is a leased program job. The worker's reports must carry the ticket.

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lazyregexp"
 	"workmanager/web/admission"
 	"workmanager/web/api"
 	"workmanager/web/auth"
@@ -90,18 +89,6 @@ func (p *params) worker() string {
 	return admission.AddrOf(p.r).String()
 }
 
-// causePattern matches the name of a sysctl, and api.CauseOther.
-var causePattern = lazyregexp.New(`^[a-z0-9_.]{0,64}$`)
-
-// unconfinedReason parses the parameter that gives the reason why a worker has no sandbox.
-func (p *params) unconfinedReason() string {
-	v, _ := p.get("unconfined")
-	if !causePattern.MatchString(v) {
-		p.problems.add(jobs.Invalid("query", "unconfined", "value_error.str.regex", "%q is neither the name of a sysctl nor %q", jobs.Clip(v), api.CauseOther))
-	}
-	return v
-}
-
 // pathKinds reads the comma-separated kinds in the path.
 func (p *params) pathKinds() []string {
 	kinds := strings.SplitN(p.r.PathValue("kind"), ",", api.MaxLeaseKinds+1)
@@ -151,9 +138,6 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	p := params{r: r}
 	q := jobs.LeaseQuery{Has: p.needs(), Worker: p.worker(), TTL: p.leaseDuration(), Wait: p.wait(), Max: p.number("jobs", 0, 1, api.MaxBatchJobs)}
 	q.EnforceTimeout = p.enforceTimeout(q.Max)
-	if jobs.Enrolled(r.Context()) {
-		q.Unconfined = p.unconfinedReason()
-	}
 
 	var kinds []string
 	if r.Pattern != leaseAnyRoute {

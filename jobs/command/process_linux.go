@@ -10,9 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Supervision names the mechanism that finds and kills the leftover children of a job's unsandboxed program.
-const Supervision = "a subreaper"
-
 const (
 	receiveFlags = syscall.MSG_CMSG_CLOEXEC // for the recvmsg that receives descriptors
 	maxRSSUnit   = 1 << 10                  // bytes per unit of Rusage.Maxrss

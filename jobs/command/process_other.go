@@ -7,9 +7,6 @@ import (
 	"syscall"
 )
 
-// Supervision names the mechanism that finds and kills the leftover children of a job's unsandboxed program.
-const Supervision = "a process group"
-
 const (
 	receiveFlags = 0 // for recvmsg; no flag here makes received descriptors close on exec
 	maxRSSUnit   = 1 // bytes per unit of Rusage.Maxrss, on macOS

@@ -5,6 +5,7 @@ package e2e
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -18,10 +19,12 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/ec2/awscloud"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
+	"workmanager/node/keys"
 	"workmanager/web/client"
 )
 
@@ -33,15 +36,20 @@ type sandboxSite struct {
 	tokens map[string]string // by role
 }
 
-func newSandboxSite(t *testing.T) *sandboxSite {
+func skipWithoutNamespaces(t *testing.T) {
 	t.Helper()
 	if out, err := exec.Command("unshare", "-Urpnmf", "--mount-proc", "true").CombinedOutput(); err != nil {
 		t.Skipf("unsupported: namespaces are not allowed here: %v: %s", err, out)
 	}
-	n, keys, clients := harness.StartClosedNode(t, "alice")
-	s := &sandboxSite{t, keys, clients["alice"], map[string]string{}}
+}
+
+func newSandboxSite(t *testing.T) *sandboxSite {
+	t.Helper()
+	skipWithoutNamespaces(t)
+	n, dir, clients := harness.StartClosedNode(t, "alice")
+	s := &sandboxSite{t, dir, clients["alice"], map[string]string{}}
 	for _, role := range []string{"worker", "operator"} {
-		s.tokens[role] = strings.TrimSpace(harness.Command(t, "token", "create", "--keys", keys, "--role", role, "--name", "a-"+role).Out.String())
+		s.tokens[role] = strings.TrimSpace(harness.Command(t, "token", "create", "--keys", dir, "--role", role, "--name", "a-"+role).Out.String())
 	}
 	harness.Poll(t, harness.UpTimeout, "the node knows the tokens", func() string {
 		harness.Pause(time.Second / 2) // unknown tokens are rate-limited
@@ -206,29 +214,87 @@ func TestSandbox_idleTimeoutStartsAfterProgram(t *testing.T) {
 	s.awaitState(0, second, jobs.StateCompleted)
 }
 
-// Without namespaces, a worker that is not an EC2 instance warns, and runs only the jobs that have
-// no arguments or files from the client.
-func TestSandbox_withoutNamespaces(t *testing.T) {
+// withoutNamespaces returns a command that runs args in a user namespace of its own, which forbids further ones.
+func withoutNamespaces(args ...string) []string {
+	return append([]string{"unshare", "-Ur", "sh", "-c", `echo 0 >/proc/sys/user/max_user_namespaces && exec "$@"`, "sh"}, args...)
+}
+
+const namespacesHint = "run 'sysctl user.max_user_namespaces=15000'"
+
+func TestSandbox_workerWithoutNamespacesRunsNoRegisteredProgram(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	s := newSandboxSite(t)
-	w := harness.Launch(t, "worker", s.as("worker", "unshare", "-Ur", "sh", "-c", `echo 0 >/proc/sys/user/max_user_namespaces && exec "$@"`, "sh", harness.Binary, "worker", "--registered")...)
-	s.logs(w, "cannot create a sandbox")
-	if strings.Contains(w.Log.String(), "this instance takes no programs") {
+	if awscloud.OnInstance() {
 		t.Skip("unsupported: this machine is an instance")
 	}
-	s.logs(w, "WITHOUT a sandbox")
-	s.expectResult("script", "cat", "has no sandbox")
-	for _, args := range [][]string{{"status", "--check"}, {"doctor"}} {
-		p := harness.Command(t, s.as("operator", args...)...)
-		if want := "without a sandbox on 1 worker: sysctl user.max_user_namespaces"; !strings.Contains(p.Out.String(), want) {
-			t.Errorf("%s printed %q, want %q in it", args, p.Out.String(), want)
+	s := newSandboxSite(t)
+	s.register("plain", "#!/bin/sh\ncat\n")
+	job := jobstest.Must(s.alice.Submit(t.Context(), client.Task{Kind: "plain", Input: client.Bytes([]byte("in"))}))
+
+	for _, flag := range []string{"--registered", "--programs"} {
+		w := harness.Launch(t, "worker", s.as("worker", withoutNamespaces(harness.Binary, "worker", flag)...)...)
+		if code := w.Wait(harness.UpTimeout); code != 1 || !strings.Contains(w.Log.String(), namespacesHint) {
+			t.Errorf("worker %s: got exit code %d and %q, want 1 and the hint", flag, code, w.Log.String())
 		}
 	}
-	s.register("plain", "#!/bin/sh\ncat\n")
+	s.awaitState(0, job.ID, jobs.StateQueued)
+
+	// A worker with a command of its own needs no sandbox.
+	s.tokens["client"] = s.alice.Token
+	harness.Launch(t, "worker", s.as("client", withoutNamespaces(harness.Binary, "worker", "--kind", "own=cat", "--allow-args")...)...)
+	s.expectResult("own", "", "input")
+}
+
+func TestSandbox_processFleetWithoutNamespacesFailsOnlyRegisteredPrograms(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	skipWithoutNamespaces(t)
+
+	dir, addr := t.TempDir(), jobstest.ReserveAddr(t)
+	keysDir := filepath.Join(dir, "keys")
+	var made keys.Made
+	jobstest.Check(t, json.Unmarshal([]byte(harness.Command(t, "init", "--out", keysDir, "--node", "a=127.0.0.1", "-o", "json").Out.String()), &made))
+	node := harness.Launch(t, "node", withoutNamespaces(harness.Binary, "node", "--listen", addr, "--gossip", "", "--keys", made.Folders["a"],
+		"--data-dir", filepath.Join(dir, "data"), "--workers", "0", "--fleet", "process", "--min-workers", "1", "--max-workers", "1")...)
+	defer func() { // the node stops its worker
+		node.Signal(syscall.SIGTERM)
+		node.Wait(harness.UpTimeout)
+	}()
+
+	alice := &client.Client{URLs: []string{"https://" + addr}, CAFile: filepath.Join(keysDir, keys.CAFile), Token: made.Tokens["client"]}
+	defer alice.Close()
+	jobstest.Eventually(t, "the node serves", func() bool {
+		_, err := alice.Status(t.Context())
+		return err == nil
+	})
+
+	// The program would print a file that only the node's user can read.
+	s := &sandboxSite{t, keysDir, alice, made.Tokens}
+	secret := filepath.Join(dir, "secret")
+	jobstest.Check(t, os.WriteFile(secret, []byte("the secret"), 0o600))
+	s.register("shell", "#!/bin/sh\nexec sh\n")
+
 	var out strings.Builder
-	if _, err := s.alice.Run(t.Context(), client.Task{Kind: "plain", Input: client.Bytes([]byte("in"))}, &out); err != nil || out.String() != "in" {
-		t.Errorf("a job with an input only: %q, %v", &out, err)
+	_, err := alice.Run(t.Context(), client.Task{Kind: "shell", Input: client.Bytes([]byte("cat " + secret))}, &out)
+	if err == nil || !strings.Contains(err.Error(), namespacesHint) {
+		t.Errorf("got output %q and error %v, want a failure with the hint", &out, err)
+	}
+
+	chain, _, err := alice.Enqueue(t.Context(), client.Bytes([]byte("x")), 1000, client.EnqueueOptions{})
+	jobstest.Check(t, err)
+	s.awaitState(harness.UpTimeout, chain, jobs.StateCompleted)
+
+	operator := &client.Client{URLs: alice.URLs, CAFile: alice.CAFile, Token: made.Tokens["operator"]}
+	defer operator.Close()
+	if fleet := jobstest.Must(operator.Fleet(t.Context())); len(fleet.Instances) != 1 || !strings.HasSuffix(fleet.Instances[0].ID, "-1") {
+		t.Errorf("got the instances %+v, want only the first that was launched", fleet.Instances)
+	}
+
+	for _, args := range [][]string{{"status", "--check"}, {"doctor"}} {
+		p := harness.Command(t, s.as("operator", args...)...)
+		if want := "no sandbox on the workers of --fleet process: sysctl user.max_user_namespaces"; !strings.Contains(p.Out.String(), want) {
+			t.Errorf("%s printed %q, want %q in it", args, p.Out.String(), want)
+		}
 	}
 }
 

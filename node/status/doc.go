@@ -12,7 +12,6 @@
 //	replication.go    whether the nodes are in sync
 //	fleet.go          describes the fleet, and why it launches no worker
 //	stranded.go       jobs that no worker will take
-//	unconfined.go     workers without a sandbox
 //	limits.go         the limits of kinds; pause.go has pauses
 //	explain.go        explains a hash job; explain_program.go explains a program job
 //	explain_group.go  why a job is held; blobs.go names a missing blob

@@ -119,7 +119,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 
 // attempt runs the program of a job in the directory of a slot.
 func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *client.Taken) (*exec.Result, error) {
-	if err := w.checkAllowed(kind, &job.Leased); err != nil {
+	if err := cmp.Or(w.sandboxErr, w.checkAllowed(kind, &job.Leased)); err != nil {
 		return nil, err
 	}
 
@@ -198,15 +198,16 @@ func (w *programWorker) checkAllowed(kind Kind, job *client.Leased) error {
 			return fmt.Errorf("%w: the job has arguments, and the worker's command for %s takes only the input: submit it without them, or start the worker with --allow-args", client.ErrFinal, kind.Name)
 		}
 	}
-	if job.Steered && !w.isSandboxed { // Steered: the submitter added arguments or files, which could make the program read secrets
-		return fmt.Errorf("worker %s has no sandbox, and runs %s on an input only: submit the job without arguments and files, or allow user namespaces there", w.name, job.Kind)
-	}
 	return nil
 }
 
 // command returns the command of a job whose files are in dir. The command is fixed by the worker
 // (--kind NAME=COMMAND), chosen by the submitter, or registered at the node by an operator.
 func (w *programWorker) command(kind Kind, job *client.Leased, dir string) (command.Command, error) {
+	if w.isRegistered {
+		return w.sandboxCommand(job, dir)
+	}
+
 	env := programEnv(os.Environ())
 	if !kind.RunsClientCommand() {
 		shell, err := osexec.LookPath("sh")
@@ -217,21 +218,6 @@ func (w *programWorker) command(kind Kind, job *client.Leased, dir string) (comm
 		return command.Command{Path: shell, Args: args, Env: env}, nil
 	}
 
-	var libraries string // relative to the job's directory
-	if w.isRegistered && len(job.Libraries) > 0 {
-		var err error
-		if libraries, err = exec.LinkLibraries(dir, job.Libraries); err != nil {
-			return command.Command{}, err
-		}
-	}
-
-	if w.isSandboxed {
-		return w.sandboxCommand(job, libraries)
-	}
-
-	if libraries != "" {
-		env = exec.PrependLibraryPath(env, filepath.Join(dir, libraries))
-	}
 	path, err := w.findProgram(kind, job, dir)
 	if err != nil {
 		return command.Command{}, err

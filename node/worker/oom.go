@@ -95,7 +95,7 @@ func (o *oomWatch) isOversized(c *exec.Crash) bool {
 	}
 
 	peak, memory := c.Usage.MaxRSSBytes, o.worker.scheduler.resources.Memory
-	if o.worker.isSandboxed && peak >= o.job.Needs.Memory { // the kernel was faster than the sandbox's meter
+	if o.worker.isRegistered && peak >= o.job.Needs.Memory { // the kernel was faster than the sandbox's meter
 		return true
 	}
 	return memory > 0 && peak >= memory/3*2 // the system and the other jobs have the rest

@@ -96,7 +96,7 @@ func TestOOM_costsASlotOnlyIfJobsDoNotFitTogether(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newOOMWorker(t)
-				w.worker.isSandboxed = tt.isSandboxed
+				w.worker.isRegistered = tt.isSandboxed
 				all := w.begin(tt.running, client.Needs{Memory: tt.needs})
 
 				w.kills += tt.newKills

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	osexec "os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
+	"workmanager/ec2"
 	"workmanager/jobs/command"
 	hashworker "workmanager/jobs/worker"
 	"workmanager/node/internal/exec"
@@ -28,12 +30,12 @@ const (
 )
 
 // Registered runs registered programs (stored at the node by an operator) on a worker that also computes
-// hash jobs ("chains"). Programs run in a sandbox where the machine allows one. If the worker belongs to the fleet,
-// it also runs the handler programs.
+// hash jobs ("chains"). Programs run only in a sandbox. If the worker belongs to the fleet, it also runs the
+// handler programs.
 type Registered struct {
 	Config     hashworker.Config
 	Client     *client.Client
-	IsInstance bool // this is an EC2 instance, whose identity a program with network access could use
+	IsInstance bool // this is an EC2 instance
 }
 
 // Run leases program jobs while runHashJobs runs. runHashJobs returns when the context "leasing" ends, on a node's
@@ -41,23 +43,30 @@ type Registered struct {
 // The end of ctx stops the programs. After a Spot notice, "leasing" ends at once and ctx later, so programs can finish.
 func (r Registered) Run(ctx, leasing context.Context, runHashJobs func(hashworker.Config) error) error {
 	log := r.Config.Log
+	busy := new(activity)
+	w := &programWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, isRegistered: true, activity: busy}
+	takesPrograms, err := r.checkSandbox(leasing, w)
+	if err != nil {
+		return err
+	}
+
 	running, release := context.WithCancel(ctx)
 	defer release()
 	programLeasing, stopLeasing := context.WithCancel(leasing)
 	defer stopLeasing()
-	busy := new(activity)
+
 	r.Config.LastBusy = busy.lastBusy
 	var working sync.WaitGroup
 	working.Go(func() { newFleetHandlers(r.Config, r.Client, busy).run(running, programLeasing) })
-	w := &programWorker{log: log, client: r.Client, name: r.Config.Name, kinds: []Kind{{}}, isRegistered: true, activity: busy}
-	if r.chooseSandbox(leasing, w) {
+	if takesPrograms {
 		working.Go(func() {
 			if err := w.runSlots(running, programLeasing, r.Config.Cores); err != nil {
 				log.Error("this worker takes no programs, only chains", "err", err)
 			}
 		})
 	}
-	err := runHashJobs(r.Config)
+
+	err = runHashJobs(r.Config)
 	stopLeasing()
 	switch cause := context.Cause(leasing); {
 	case err != nil, ctx.Err() != nil, cause != nil && !errors.Is(cause, context.Canceled): // an error or a shutdown
@@ -70,23 +79,32 @@ func (r Registered) Run(ctx, leasing context.Context, runHashJobs func(hashworke
 	return err
 }
 
-// chooseSandbox sets how w confines programs, and reports whether it may run any.
-func (r Registered) chooseSandbox(ctx context.Context, w *programWorker) bool {
+// checkSandbox reports whether w should lease program jobs. Without a sandbox, a worker that a person has started
+// returns an error. One of a fleet goes on, since its node would launch it again.
+func (r Registered) checkSandbox(ctx context.Context, w *programWorker) (takesPrograms bool, _ error) {
 	log := r.Config.Log
-	switch err := command.CheckSandbox(ctx); {
-	case ctx.Err() != nil:
-		return false
-	case err == nil:
-		w.isSandboxed = true
-		log.Info("registered programs run in a sandbox, without a network")
-	case r.IsInstance:
-		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", command.SandboxHint(UnconfinedCause()))
-		return false
-	default:
-		w.unconfined = UnconfinedCause()
-		log.Warn("registered programs run WITHOUT a sandbox, under "+command.Supervision+": they have the network and the files of this user, and no limit but time", "err", err, "hint", command.SandboxHint(w.unconfined))
+	err := command.CheckSandbox(ctx)
+	if ctx.Err() != nil {
+		return false, nil
 	}
-	return true
+	if err == nil {
+		log.Info("registered programs run in a sandbox, without a network")
+		return true, nil
+	}
+
+	hint := command.SandboxHint(UnconfinedCause())
+	refusal := fmt.Errorf("worker %s cannot run registered programs: %w; %s", w.name, err, hint)
+	switch {
+	case strings.HasPrefix(w.name, ec2.ProcessPrefix):
+		// Every process of this fleet lacks the sandbox, so a job that none leased would wait forever.
+		log.Error("this worker fails the jobs of registered programs", "err", err, "hint", hint)
+		w.sandboxErr = refusal
+		return true, nil
+	case r.IsInstance:
+		log.Error("this instance takes no programs, only chains: they would have its network", "err", err, "hint", hint)
+		return false, nil
+	}
+	return false, refusal
 }
 
 // sandboxLimits returns the cores and memory of a job's sandbox. Seven eighths of the machine's memory are for jobs,
@@ -98,16 +116,22 @@ func sandboxLimits(n, resources client.Needs) client.Needs {
 	return n
 }
 
-// sandboxCommand returns a job's command. libraries is the job's directory of shared libraries, or "".
-func (w *programWorker) sandboxCommand(job *client.Leased, libraries string) (command.Command, error) {
+// sandboxCommand returns the command of a registered program's job, whose files are in dir.
+func (w *programWorker) sandboxCommand(job *client.Leased, dir string) (command.Command, error) {
 	c := command.Command{
 		Path: filepath.Join(command.SandboxDir, job.Program), Args: append([]string{job.Program}, job.Args...),
 		Env:     []string{"HOME=/tmp", "LANG=C.UTF-8", "PATH=" + command.SandboxPath, "TMPDIR=/tmp"},
 		Sandbox: &command.Sandbox{Cores: job.Needs.Cores, Memory: job.Needs.Memory, Processes: processesPerCore * job.Needs.Cores},
 	}
-	if libraries != "" {
+
+	if len(job.Libraries) > 0 {
+		libraries, err := exec.LinkLibraries(dir, job.Libraries)
+		if err != nil {
+			return c, err
+		}
 		c.Env = exec.PrependLibraryPath(c.Env, filepath.Join(command.SandboxDir, libraries))
 	}
+
 	if hasAttachedProgram(job) {
 		return c, nil
 	}

@@ -1,13 +1,14 @@
 package worker
 
 import (
-	"os"
+	"io"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/command"
+	"workmanager/jobs/jobstest"
 	"workmanager/web/client"
 )
 
@@ -15,6 +16,10 @@ func TestRegisteredProgram_loadsOnlyTheOperatorsLibraries(t *testing.T) {
 	if _, err := exec.LookPath("gcc"); err != nil || runtime.GOOS != "linux" {
 		t.Skip("needs gcc on Linux")
 	}
+	if err := command.CheckSandbox(t.Context()); err != nil {
+		t.Skipf("unsupported: %v", err)
+	}
+
 	dir := t.TempDir()
 	t.Chdir(dir)
 	const script = `
@@ -31,15 +36,20 @@ gcc -shared -fPIC -DWHO='"client"' -o libfoo.so.1 foo.c`
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv("PATH", dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
-	t.Setenv("LD_LIBRARY_PATH", "")
-	w := programWorker{isRegistered: true}
-	c, err := w.command(Kind{}, &client.Leased{Program: "tool", Libraries: action.Libraries}, dir)
-	if err != nil {
-		t.Fatal(err)
+
+	job := client.Leased{
+		Program: "tool", Files: []client.TaskFile{{Path: "tool", Executable: true}}, Libraries: action.Libraries,
+		Needs: client.Needs{Cores: 1, Memory: 64 << 20},
 	}
-	out, err := (&exec.Cmd{Path: c.Path, Args: c.Args, Env: c.Env}).CombinedOutput()
-	if string(out) != "operator\n" {
-		t.Errorf("output %q, error %v; want the operator's library", out, err)
+	w := programWorker{isRegistered: true}
+	c := jobstest.Must(w.command(Kind{}, &job, dir))
+	c.Dir = dir
+	c.Stdin = jobstest.Must(command.InputFile(t.TempDir(), nil))
+	defer c.Stdin.Close()
+
+	got := jobstest.Must(new(command.Runner).Capture(t.Context(), c, command.Limits{Output: 1 << 10, Stderr: 1 << 10, TempDir: t.TempDir()}))
+	defer got.Output.Close()
+	if out := jobstest.Must(io.ReadAll(got.Output)); string(out) != "operator\n" {
+		t.Errorf("got output %q and stderr %q, want the operator's library", out, got.Stderr)
 	}
 }

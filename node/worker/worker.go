@@ -115,9 +115,8 @@ type programWorker struct {
 	clientName string        // for a fleet worker, the client on whose behalf the handlers' jobs are leased
 	onReady    func()        // if not nil, is called when the handlers are ready
 
-	isRegistered bool // runs the programs that an operator has stored at the node
-	isSandboxed  bool
-	unconfined   string        // why registered programs run without a sandbox; see api.Unconfined
+	isRegistered bool          // runs the programs that an operator has stored at the node, each in a sandbox
+	sandboxErr   error         // if not nil, the machine has no sandbox, and every job fails with this error
 	childWait    time.Duration // see command.Runner
 
 	prefetchTime time.Duration // if not 0, overrides the constant prefetchTime
@@ -199,7 +198,7 @@ type slot struct {
 }
 
 func (w *programWorker) newSlot() *slot {
-	return &slot{executor: exec.Executor{Runner: command.Runner{Exclusive: true, ChildWait: w.childWait}}, dir: slotDir{Dir: slotdir.Dir{IsSandboxed: w.isSandboxed}}}
+	return &slot{executor: exec.Executor{Runner: command.Runner{Exclusive: true, ChildWait: w.childWait}}, dir: slotDir{Dir: slotdir.Dir{IsSandboxed: w.isRegistered}}}
 }
 
 func (s *slot) close() {
@@ -219,7 +218,7 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 		wait = 0 // no long poll when prefetching: jobs that arrive later may be long ones
 	}
 
-	o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: LeaseDuration, Own: isClientCommand, Unconfined: w.unconfined, As: w.clientName}
+	o := client.WorkOptions{Worker: w.name, Wait: wait, Lease: LeaseDuration, Own: isClientCommand, As: w.clientName}
 	if w.handlers == nil { // handler processes get jobs regardless of their resource needs
 		o.Has = w.scheduler.resources
 	}
@@ -237,7 +236,7 @@ func (w *programWorker) leaseAndRun(ctx, leasing context.Context, r request, wor
 		return !isRequested
 	})
 	for _, job := range leased {
-		if w.isSandboxed {
+		if w.isRegistered {
 			job.Needs = sandboxLimits(job.Needs, w.scheduler.resources)
 		} else if w.handlers != nil { // each job takes one slot
 			job.Needs = client.Needs{Timeout: job.Needs.Timeout}

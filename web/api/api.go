@@ -435,7 +435,7 @@ type Status struct {
 	Content *ContentStatus `json:"content,omitempty"`
 	// AllKinds is the sum of Kinds, without names, and so is also shown to clients.
 	AllKinds KindTotals `json:"all_kinds,omitzero"`
-	// Unconfined lists why registered programs run without a sandbox. It is empty if none do.
+	// Unconfined is set if this node's process fleet has no sandbox, and so fails the jobs of registered programs.
 	Unconfined []Unconfined `json:"unconfined,omitempty"`
 	// Stranded lists the due jobs that have no worker and for which the fleet will launch none, by cause.
 	Stranded []Stranded `json:"stranded,omitempty"`

@@ -32,8 +32,7 @@ type WorkOptions struct {
 	// Own restricts the worker to jobs that this client submitted, on nodes that require tokens. Set
 	// Own if the worker runs whatever command the submitter chose.
 	Own bool
-	// Unconfined, if set, is why the worker runs registered programs (those stored on the nodes with
-	// "program add") without a sandbox. See api.Unconfined.
+	// Deprecated: Unconfined has no effect, since registered programs run only in a sandbox.
 	Unconfined string
 	// EnforceTimeout makes the nodes fail an attempt that exceeds the job's timeout, even if the worker has
 	// died. They always do so for Take. Work needs no help from the nodes, since it reports a timeout itself.
@@ -324,7 +323,7 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 	case kind != "":
 		r.path += "/" + escapeKind(kind)
 	}
-	setNonEmpty(r.query, map[string]string{"worker": o.Worker, "unconfined": o.Unconfined, "as": o.As, "arch": o.Has.Arch})
+	setNonEmpty(r.query, map[string]string{"worker": o.Worker, "as": o.As, "arch": o.Has.Arch})
 	if o.Has.Cores > 0 {
 		r.query.Set("cores", strconv.Itoa(o.Has.Cores))
 	}

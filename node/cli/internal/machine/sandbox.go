@@ -9,8 +9,8 @@ import (
 	"workmanager/node/worker"
 )
 
-// checkFleetSandbox returns why the workers that a node starts on its own machine (--fleet process) would
-// run programs without a sandbox, or "". The workers inherit the node's restrictions, so a sandbox that
+// checkFleetSandbox returns why the workers that a node starts on its own machine (--fleet process) have
+// no sandbox, or "". The workers inherit the node's restrictions, so a sandbox that
 // works for the node works for them too.
 func checkFleetSandbox(ctx context.Context, cfg node.Config, log *slog.Logger) string {
 	if cfg.Fleet.Kind != "process" || !cfg.Keys.Given() { // without --keys (authentication) the workers run only hash jobs
@@ -21,6 +21,6 @@ func checkFleetSandbox(ctx context.Context, cfg node.Config, log *slog.Logger) s
 		return ""
 	}
 	cause := worker.UnconfinedCause()
-	log.Warn("the fleet will run registered programs without a sandbox, as this node's user", "err", err, "hint", command.SandboxHint(cause))
+	log.Warn("the fleet has no sandbox, and will fail the jobs of registered programs", "err", err, "hint", command.SandboxHint(cause))
 	return cause
 }
