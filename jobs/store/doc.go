@@ -165,6 +165,7 @@
 //	replica_parked_index.go    their index in memory
 //	replica_unread.go          counts the rows that the peer has yet to read
 //	replica_floor.go           the time before which no ended row is kept
+//	replica_spare.go           keeps failed jobs and unconsumed results from early deletion
 //	replica_obsolete.go        open rows from before that time
 //	replica_compare.go         digests for comparing the nodes, and Recount
 //	replica_protocol.go        what the peer's release supports, and what this store needs

@@ -48,16 +48,21 @@ func (s *JobTable) HistoryStart(ctx context.Context) (time.Time, error) {
 	return fromMicros(max(oldest, s.floor.Load())), s.readError("look for the oldest job", err)
 }
 
-// CutHistory returns a floor that would delete about the given part of the history from start. That is this part of its
-// time or of its jobs, whichever ends first, so that a burst is not deleted as a whole.
-func (s *JobTable) CutHistory(ctx context.Context, start time.Time, part float64) (time.Time, error) {
+// countJobs returns the number of hash jobs and program jobs as of the last commit.
+func (s *core) countJobs() int64 {
 	total := s.Counts().Total()
 	for _, k := range s.Kinds() {
 		total += k.Queued + k.Completed + k.Failed + k.Cancelled
 	}
+	return total
+}
+
+// CutHistory returns a floor that would delete about the given part of the history from start. That is this part of its
+// time or of its jobs, whichever ends first, so that a burst is not deleted as a whole.
+func (s *JobTable) CutHistory(ctx context.Context, start time.Time, part float64) (time.Time, error) {
 	byTime := start.Add(time.Duration(part * float64(s.opt.Now().Sub(start))))
 	var byCount int64
-	err := s.read.QueryRowContext(ctx, nthCreatedSQL, micros(start), int64(part*float64(total))).Scan(&byCount)
+	err := s.read.QueryRowContext(ctx, nthCreatedSQL, micros(start), int64(part*float64(s.countJobs()))).Scan(&byCount)
 	if err == sql.ErrNoRows {
 		return byTime, nil
 	}

@@ -89,13 +89,28 @@ func (r *retainer) requestRoom(ctx context.Context) error {
 	if hasExpired, err := r.store.JobTable.HasEndedBefore(ctx, start); hasExpired || err != nil {
 		return err
 	}
-	var wanted time.Time
-	if u := r.store.JobTable.Usage(); u.Used > u.Share && !start.IsZero() {
-		excess := max(float64(u.Used-u.Share)/float64(u.Used), minYield)
-		wanted, err = r.store.JobTable.CutHistory(ctx, start, excess)
-	}
+	wanted, err := r.prepareFloor(ctx, start)
 	r.pair.WantFloor(wanted)
 	return err
+}
+
+// prepareFloor returns the floor that would make room, after it has spared the unread jobs below it. It returns the zero
+// time if there is room, or if this node may lack jobs that are to be spared.
+func (r *retainer) prepareFloor(ctx context.Context, start time.Time) (time.Time, error) {
+	u := r.store.JobTable.Usage()
+	if _, obstacle := r.pair.MinRetention(); obstacle != "" || u.Used <= u.Share || start.IsZero() {
+		return time.Time{}, nil
+	}
+
+	excess := max(float64(u.Used-u.Share)/float64(u.Used), minYield)
+	floor, err := r.store.JobTable.CutHistory(ctx, start, excess)
+	if err == nil {
+		err = r.store.Replica.SpareUnread(ctx, floor, r.now().Add(-r.retention))
+	}
+	if err != nil && jobs.CodeOf(err) != jobs.CodeDiskFull { // on a full disk, only a deletion makes room for any write
+		return time.Time{}, err
+	}
+	return floor, err
 }
 
 // refreshRetention restarts the retention of the open jobs that are over half as old as the floor is, or should be.
