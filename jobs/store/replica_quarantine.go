@@ -15,7 +15,7 @@ import (
 // the only value came from a worker that computed a wrong value for another job.
 //
 // A consumer would never see a correction, so consuming pulls skip the result until it is verified, or until an hour
-// after Since. Doubts are not replicated: only the job's home delivers its result.
+// after Since. Doubts are not replicated: see pullWriter.oldest for the results of an absent home.
 type Doubt struct {
 	ID       jobs.ID
 	Disputed bool
