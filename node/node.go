@@ -67,6 +67,7 @@ type Node struct {
 	tasks         *tasks.Tasks
 	browser       *browse.Browser
 	pair          *peersync.Engine
+	handover      *handoverMark
 	fleet         *fleet.Manager // nil without a fleet
 	api           *web.Server
 	server        *http.Server

@@ -146,6 +146,7 @@ func (s *testNode) kill() {
 	s.cancel()
 	<-s.ended // Run may return that serving failed
 	s.ended = nil
+	jobstest.Check(s.t, s.handover.clear()) // a process that dies leaves no mark
 }
 
 // until polls ok, and fails the test if it stays false.

@@ -99,6 +99,7 @@ func (n *Node) Run(ctx context.Context) error {
 	indexing := startService(func() error { return n.local.run(work) })
 	localWorker := startService(func() error { return n.runLocalWorker(work) })
 	pair := startService(func() error { return n.pair.Run(replicate) })
+	peerWait := startService(func() error { return n.awaitPeer(work) })
 	rebalancing := startService(func() error { return n.queue.Rebalance(work) })
 	verifying := startService(func() error { return n.queue.Verify(work) })
 	keyReload := startService(func() error { return n.reloadKeys(work) })
@@ -140,19 +141,27 @@ func (n *Node) Run(ctx context.Context) error {
 	n.queue.Stop()
 	n.tasks.Stop()
 	stopWork()
-	await(scheduler, actions, indexing, localWorker, verifying, queueLoop, taskLoop, retention, blobChecks, rebalancing, keyReload, history, notifier, profiles)
+	await(scheduler, actions, indexing, localWorker, verifying, queueLoop, taskLoop, retention, blobChecks, peerWait, rebalancing, keyReload, history, notifier, profiles)
 
 	// The peer would repeat a lease or a delivery that it has not read.
+	var hasSuccessor bool
 	if n.store.Err() == nil {
 		if n.pair.IsFeedArriving() {
 			n.pair.AwaitDecisions(finish)
 			n.queue.AwaitHolds(finish)
+			if known, _ := n.queue.Quarantines(); len(known) > 0 { // the peer must hold back this node's results
+				_, _ = n.pair.ShareQuarantines(finish)
+			}
 		}
 		n.pair.HandOver(handover)
+		hasSuccessor = n.pair.IsFeedArriving() // even a peer that lacks some rows carries on
 	}
 	n.pair.Stop()
 	stopReplicating()
 	await(pair)
+	if hasSuccessor {
+		await(start(func() error { return n.markHandover(write) }))
+	}
 
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), serverTimeout)
 	if err := n.server.Shutdown(bounded); err != nil {

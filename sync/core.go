@@ -36,6 +36,7 @@ type core struct {
 	out              *outbound
 	peer             *peerView
 	feedReader       feedReader
+	awaitReason      string // see AwaitPeer
 	splitBrain       splitBrain
 	decisions        decisions
 	headHistory      headHistory // past heads of this node's feed, for the peer's lag and to select rows old enough to compare
@@ -150,7 +151,7 @@ func (co *core) updateState(f func(now time.Time)) {
 	}
 	co.logSession(was)
 	co.refreshNodeState(now)
-	if peer := co.store.Reading().Peer; co.state.gone && !gone && peer != "" {
+	if peer := co.store.Reading().Peer; co.state.gone && !gone && peer != "" && co.awaitReason == "" {
 		co.mon.log.Warn("peer is gone; taking over its jobs as workers need them", "peer", peer)
 	}
 }
@@ -180,7 +181,7 @@ func (co *core) MayTakeOver() string {
 	co.mu.Lock()
 	defer co.mu.Unlock()
 	co.notePause()
-	if peer == "" || !co.state.gone || !co.state.isCutOff || co.peer.twins.excludedFor != "" {
+	if peer == "" || !co.state.gone || !co.isAlone() || co.peer.twins.excludedFor != "" {
 		return ""
 	}
 	return peer

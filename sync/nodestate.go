@@ -17,8 +17,8 @@ const (
 	// StateCurrent is the state of a node that follows its peer, whatever the lag, or has no peer.
 	StateCurrent State = iota
 	// StateBehind lasts from a start, a pause of the process or a failure to store the peer's rows, until the peer's
-	// feed is read to its end; see also rejoin. Jobs that look queued may have ended, so the node leaves decisions to
-	// its peer.
+	// feed is read to its end; see also rejoin and AwaitPeer. Jobs that look queued may have ended, so the node leaves
+	// decisions to its peer.
 	StateBehind
 	// StateAlone is the state of a node that cannot get a more recent copy of the jobs, and so decides from its own copy,
 	// as during a network partition. It lasts until each node has read the other's feed to its end.
@@ -45,8 +45,10 @@ func (co *core) nodeState(now time.Time) State {
 	switch {
 	case !co.pair.Paired():
 		return StateCurrent
-	case co.state.isCutOff:
+	case co.isAlone():
 		return StateAlone
+	case co.state.isCutOff: // see AwaitPeer
+		return StateBehind
 	case co.hasFailedToStore(now):
 		if co.peer.canPeerStore() {
 			return StateBehind
@@ -61,6 +63,22 @@ func (co *core) nodeState(now time.Time) State {
 	}
 	return StateCurrent
 }
+
+// AwaitPeer keeps the node behind instead of alone, until it has read the feed of any peer to its end. Behind gives the
+// reason meanwhile. An empty reason ends the wait.
+func (co *core) AwaitPeer(reason string) {
+	co.updateState(func(time.Time) { co.awaitReason = reason })
+}
+
+// IsAwaitingPeer reports whether the wait of AwaitPeer lasts.
+func (co *core) IsAwaitingPeer() bool {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	return co.awaitReason != "" && co.pair.Paired()
+}
+
+// isAlone reports whether the node has given up on its peer; mu is held.
+func (co *core) isAlone() bool { return co.state.isCutOff && co.awaitReason == "" }
 
 // readProgress is how far a node has read the peer's feed, and why it has not reached the end.
 type readProgress uint8
@@ -215,7 +233,7 @@ type splitBrain struct {
 func (co *core) refreshNodeState(now time.Time) {
 	co.decisions.observePeer(now, co.isPeerBehindAtEnd(now))
 
-	isCutOff := co.state.isCutOff && co.pair.Paired()
+	isCutOff := co.isAlone() && co.pair.Paired()
 	if isCutOff {
 		co.feedReader.recordCutOff(now)
 	}
@@ -304,6 +322,9 @@ func (co *core) behindError(now time.Time) error {
 	peer := "its peer"
 	if name := co.store.Reading().Peer; name != "" {
 		peer = "node " + name
+	}
+	if co.state.isCutOff {
+		return jobs.Errorf(jobs.CodeUnavailable, "node %s leases no jobs until it has caught up with %s: %s", co.pair.me.Node, peer, co.awaitReason).Retry(time.Second)
 	}
 	problem := cmp.Or(co.storeFailure(now), "it is catching up")
 	return jobs.Errorf(jobs.CodeUnavailable, "node %s leases no jobs and leaves decisions to %s, because it lacks that node's latest changes (%s); try again, or use that node",

@@ -102,6 +102,7 @@ func (co *core) Take(ctx context.Context, req wire.Request, reply wire.Reply) er
 		}
 		if current && !c.More {
 			co.state.recordReadToEnd(now, req.Now) // the reply may have been in transit for long
+			co.awaitReason = ""
 		}
 		if reply.End.AckToken > 0 {
 			co.peer.ackToken, co.peer.ackTokenBoot = reply.End.AckToken, h.Boot

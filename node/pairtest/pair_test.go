@@ -263,9 +263,13 @@ func (n *virtualNode) crash() {
 		return
 	}
 	n.p.logf("crash %s", n)
+	hadMark := n.hasMark()
 	n.disconnect()
 	n.stop()
 	n.stop = nil
+	if !hadMark {
+		_ = os.Remove(n.markPath()) // a process that dies leaves none
+	}
 }
 
 // shutDown stops the node as SIGTERM does, and returns how long that took.

@@ -128,6 +128,12 @@ func (c *Cron) load(ctx context.Context) (*cronTable, error) {
 	return c.table, nil
 }
 
+// HasSchedules reports whether any owner has a schedule.
+func (c *Cron) HasSchedules(ctx context.Context) (bool, error) {
+	t, err := c.load(ctx)
+	return err == nil && len(t.active) > 0, err
+}
+
 func newCronTable(version int64, rows map[jobs.ID]*cronEntry) *cronTable {
 	t := &cronTable{
 		version: version,

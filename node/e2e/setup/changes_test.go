@@ -166,6 +166,22 @@ func TestDeploy_laterRuns(t *testing.T) {
 		d.operate(t, "fleet resume")
 		d.awaitFleetPause(t, false)
 	})
+	t.Run("an_upgrade_with_open_jobs_leaves_no_node_waiting", func(t *testing.T) {
+		job := d.operate(t, "enqueue --kind later --delay 24h -o id "+filepath.Join(d.state, "settings"))
+		defer d.operate(t, "job cancel "+job)
+		r := d.setup(t, "--binaries", newBuild(t, ": another build"), "--no-smoke-worker")
+		wantRun(t, r, 0, "node a: changed", "node b: changed", "Ready in")
+
+		for _, node := range []string{"a", "b"} {
+			harness.Poll(t, 30*time.Second, "node "+node+" has deleted its hand-over mark", func() string {
+				marks, _ := filepath.Glob(filepath.Join(d.root(t, node), "var/lib/workmanager", "handed-over"))
+				return strings.Join(marks, " ")
+			})
+			if out, err := d.command(t, node, d.token(t, "operator"), "status -o json"); err != nil || !strings.Contains(out, `"state": "current"`) {
+				t.Errorf("node %s is not current: %v: %s", node, err, out)
+			}
+		}
+	})
 	t.Run("a_changed_policy_is_reported", func(t *testing.T) {
 		d.account.addProfile("admins", "/", "nodes")
 		r := d.setup(t, "--binaries", good, "--no-smoke-worker", "--instance-profile", "admins", "--types", "c5.large")
