@@ -10,6 +10,7 @@ const (
 	ProtoGroups    = 4 // groups and rows of CronKind
 	ProtoOrder     = 5 // a refusal to start a job of a group lists the earlier jobs; no job needs this version
 	ProtoHeaders   = 6 // headers; no job needs this version, because a job is stored without them for an older peer
+	ProtoInputs    = 7 // rows carry medium inputs; no job needs this version, because an older peer fetches them
 )
 
 // NeededProtocol returns the version that both nodes must support to store a program job.

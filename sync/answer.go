@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/content"
 	"workmanager/sync/wire"
 )
 
@@ -81,6 +82,12 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 	}
 	if req.ProtoMax < co.pair.neededProtocol() { // a job that needs a newer protocol arrived during the long poll
 		return wire.Reply{}, co.mon.refuse(co.pair.refuseOldProtocol(req.Identity))
+	}
+
+	if req.ProtoMax < jobs.ProtoInputs { // the peer would park a medium input with its row, and fetch it all the same
+		for i := range c.Rows {
+			c.Rows[i].Small = content.OnlySmall(c.Rows[i].Small)
+		}
 	}
 
 	r := wire.Reply{Hello: co.hello(), Rows: c.Rows, End: wire.End{At: c.Next.At, SeenHead: c.Next.SeenHead, BackAt: c.Next.BackAt,

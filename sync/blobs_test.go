@@ -112,7 +112,7 @@ func TestBlobs_lostInputCanBeResubmitted(t *testing.T) {
 	p := newComparedPair(t)
 	submit := func(n *comparedNode) jobs.Job {
 		t.Helper()
-		u, err := n.Blobs.Upload(ctx, strings.NewReader(strings.Repeat("input", 5000)), 1<<30)
+		u, err := n.Blobs.Upload(ctx, strings.NewReader(strings.Repeat("input", 8000)), 1<<30)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,10 +152,10 @@ func (n *comparedNode) submitProgram(id jobs.ID, name, input string) {
 // Guarantee: damaged-blobs.
 func TestBlobs_corruptTransferLeavesNothing(t *testing.T) {
 	p := newComparedPair(t)
-	const size = 4200
+	const size = 33_000
 	p.a.submitProgram(jobs.ID{1}, "", strings.Repeat("x", size))
 	p.feed()
-	for at := size - 1; at >= 0; at -= tier.Repeats(221, 1) {
+	for at := size - 1; at >= 0; at -= tier.Repeats(1733, 7) {
 		for how, spoil := range map[string]func(string, []byte) []byte{
 			"cut":     func(_ string, b []byte) []byte { return b[:at] },
 			"changed": func(_ string, b []byte) []byte { b[at]++; return b },
@@ -206,7 +206,7 @@ func TestBlobs_keyConflictWithHashJobConverges(t *testing.T) {
 func TestBlobs_comparisonRestoresInput(t *testing.T) {
 	for _, query := range []string{"UPDATE jobs SET priority = 5", "DELETE FROM jobs"} {
 		p := newComparedPair(t)
-		p.a.submitProgram(jobs.ID{1}, "", strings.Repeat("x", 5000))
+		p.a.submitProgram(jobs.ID{1}, "", strings.Repeat("x", 40_000))
 		p.pass(3*p.interval, true)
 		if c := p.a.e.Peer().Counters; c.Repaired+c.Alarms > 0 {
 			t.Errorf("with a parked job: %+v", c)

@@ -61,7 +61,7 @@ func (n *comparedNode) input(id jobs.ID) (string, error) {
 
 // Guarantee: lost-disks.
 func TestInputCache_failedJobsInputIsCopied(t *testing.T) {
-	for _, input := range []string{"small", strings.Repeat("large", 5000)} {
+	for _, input := range []string{"small", strings.Repeat("medium", 3000), strings.Repeat("large", 8000)} {
 		p, id := newComparedPair(t), jobs.ID{1}
 		p.b.e.isCaching = true
 		p.a.submitProgram(id, "", input)

@@ -71,7 +71,7 @@ func (n *comparedNode) completeJob(output string) {
 // Guarantee: damaged-blobs.
 func TestDamage_isRepairedFromThePeer(t *testing.T) {
 	t.Parallel()
-	large := strings.Repeat("large", 5000)
+	large := strings.Repeat("large", 8000)
 	for name, tc := range map[string]struct {
 		input  string
 		damage func(*comparedNode)
@@ -106,7 +106,7 @@ func TestDamage_isRepairedFromThePeer(t *testing.T) {
 
 // Guarantee: damaged-blobs.
 func TestDamage_atBothNodesRaisesAnAlarm(t *testing.T) {
-	input, output := strings.Repeat("in", 5000), strings.Repeat("out", 5000)
+	input, output := strings.Repeat("in", 20_000), strings.Repeat("out", 20_000)
 	for name, tc := range map[string]struct {
 		end          func(*comparedNode)
 		blob, reason string

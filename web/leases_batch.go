@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/content"
 	"workmanager/web/admission"
 	"workmanager/web/api"
 )
@@ -46,8 +47,12 @@ func (s *leaseServer) leaseBatch(w http.ResponseWriter, r *http.Request, q jobs.
 	}
 
 	batch := api.LeaseBatch{Jobs: make([]api.BatchJob, len(leases)), Limited: s.isLimited(r.Context(), &q, leases)}
+	inputs := inputBudget(maxMediumInputBytes)
 	for i := range leases {
 		batch.Jobs[i] = s.batchJob(r.Context(), &leases[i])
+		if inputs.take(leases[i].Task.Input.Size) {
+			batch.Jobs[i].Input = s.inlineInput(r.Context(), &leases[i])
+		}
 	}
 	s.lookUpNames(r.Context(), lookup, &batch)
 	body, err := encode(batch)
@@ -130,7 +135,7 @@ func (s *leaseServer) batchJob(ctx context.Context, l *jobs.TaskLease) api.Batch
 	t := &l.Task
 	j := api.BatchJob{
 		ID: l.Job.ID.String(), Lease: l.Ticket, Name: t.Name, Attempt: t.Attempt, WasLost: len(t.Tries) > 0 && t.Tries[len(t.Tries)-1].Lost,
-		Action: t.Action, Needs: needsOf(t.Needs), Input: s.inlineInput(ctx, l), InputBytes: t.Input.Size,
+		Action: t.Action, Needs: needsOf(t.Needs), InputBytes: t.Input.Size,
 		RetriesLeft: new(t.RetriesLeft()), Headers: t.Headers,
 	}
 	if t.Unstarted > 0 {
@@ -145,9 +150,13 @@ func (s *leaseServer) batchJob(ctx context.Context, l *jobs.TaskLease) api.Batch
 func reserveLeases(a *admission.Allowance, leases []jobs.TaskLease) (int, error) {
 	for n := len(leases); ; n /= 2 {
 		var size int64
+		inputs := inputBudget(maxMediumInputBytes)
 		for i := range leases[:n] {
 			t := &leases[i].Task
-			size += lineItemBytes + decodedFactor*(int64(len(t.Action))+min(t.Input.Size, api.MaxInlineBytes))
+			size += lineItemBytes + decodedFactor*int64(len(t.Action))
+			if inputs.take(t.Input.Size) {
+				size += decodedFactor * t.Input.Size
+			}
 			if len(t.Headers) > 0 {
 				size += decodedFactor * jobs.MaxHeadersBytes
 			}
@@ -159,12 +168,28 @@ func reserveLeases(a *admission.Allowance, leases []jobs.TaskLease) (int, error)
 	}
 }
 
-// inlineInput returns a job's input if it is small enough to go in the batch, and otherwise nil. It also returns nil after
-// an error: the worker then downloads the input, and gets the error from that request.
-func (s *leaseServer) inlineInput(ctx context.Context, l *jobs.TaskLease) []byte {
-	if l.Task.Input.Size == 0 || l.Task.Input.Size > api.MaxInlineBytes {
-		return nil
+// maxMediumInputBytes bounds the inputs above content.SmallBytes in one batch. The worker downloads the others.
+const maxMediumInputBytes = 2 << 20
+
+// inputBudget is the bytes that a batch has left for medium inputs.
+type inputBudget int64
+
+// take reports whether an input of that size goes in the batch, and counts it.
+func (b *inputBudget) take(size int64) bool {
+	if size <= content.SmallBytes {
+		return size > 0
 	}
+	if size > min(int64(*b), api.MaxInlineBytes) {
+		return false
+	}
+
+	*b -= inputBudget(size)
+	return true
+}
+
+// inlineInput returns a job's input, or nil after an error: the worker then downloads the input, and gets the error
+// from that request.
+func (s *leaseServer) inlineInput(ctx context.Context, l *jobs.TaskLease) []byte {
 	f, err := s.tasks.Input(ctx, l.Job.ID)
 	if err != nil {
 		return nil

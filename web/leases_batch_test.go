@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -151,5 +152,35 @@ func TestLeaseBatch_findsANameThatWasSubmittedAtThePeer(t *testing.T) {
 	leased.into(t, &batch)
 	if !batch.Jobs[0].Found {
 		t.Errorf("the batch is %+v", batch)
+	}
+}
+
+func TestLeaseBatch_boundsItsMediumInputsAndKeepsTheSmallOnes(t *testing.T) {
+	t.Parallel()
+	s, _ := startTasks(t)
+	c := &client.Client{URLs: []string{s.URL}}
+	defer c.Close()
+
+	const fitting = (2 << 20) / api.MaxInlineBytes
+	sizes := append(slices.Repeat([]int{api.MaxInlineBytes}, fitting+2), 4<<10)
+	for _, size := range sizes {
+		jobstest.Must(c.Submit(t.Context(), client.Task{Kind: "k", Input: client.Bytes(make([]byte, size))}))
+	}
+
+	resp := jobstest.Must(http.Post(s.URL+"/v1/work/k?jobs=100", "", nil))
+	defer resp.Body.Close()
+	var batch api.LeaseBatch
+	if err := json.NewDecoder(resp.Body).Decode(&batch); err != nil || len(batch.Jobs) != len(sizes) {
+		t.Fatalf("got %d jobs, %v, want %d", len(batch.Jobs), err, len(sizes))
+	}
+
+	for i, j := range batch.Jobs {
+		want := sizes[i]
+		if i == fitting || i == fitting+1 {
+			want = 0
+		}
+		if len(j.Input) != want || j.InputBytes != int64(sizes[i]) {
+			t.Errorf("job %d: got %d of %d bytes, want %d of %d", i, len(j.Input), j.InputBytes, want, sizes[i])
+		}
 	}
 }

@@ -1,6 +1,7 @@
 // Package content stores blobs, the inputs and outputs of jobs, as files named by their
 // SHA-512: DIR/ab/HEX, where ab are the first two of the 128 hex digits. Blobs of at most
-// SmallBytes have no file; the database stores them in the same commit as the job's row.
+// SmallBytes have no file; the database stores them in the same commit as the job's row. So it
+// does with inputs of up to MediumBytes, within a limit: see inline.go.
 //
 // A blob returned by Receive survives a power loss. A hold (Held) is an in-memory pin on a blob.
 // Before a database row references a blob, the caller takes a hold, from before checking for the file
@@ -14,7 +15,8 @@
 //
 // Rejected alternatives:
 //
-//   - Large blobs in the database: every commit would wait for them.
+//   - Large blobs in the database: every commit would wait for them. At 60 KB an input gains nothing.
+//   - Medium outputs in the database: they stay for days, and every purge and backup reads the whole database.
 //   - Deleting by age: a deduplicated file is old but still needed.
 //   - One syncfs for all files: syncfs also waits for other programs' data.
 //   - Batching directory syncs: uploads from 8 clients were no faster even with no directory syncs at all.

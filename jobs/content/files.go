@@ -18,7 +18,7 @@ import (
 	"workmanager/jobs/durable"
 )
 
-// SmallBytes is the size of the largest blob that is stored in the database instead of a file.
+// SmallBytes is the size of the largest blob that is always stored in the database instead of a file.
 const SmallBytes = 4 << 10
 
 // tmpName is the subdirectory for partial uploads.
@@ -48,8 +48,10 @@ type Files struct {
 	mu sync.Mutex // guards the rest; never held across I/O
 	// sizes is the index of the files: the size of each blob, by shard and hash.
 	sizes    [256]map[jobs.Value]int64
-	bytes    int64                // the sum of all values in f.sizes
-	reserved int64                // bytes of partial uploads
+	bytes    int64                // the sum of all values in f.sizes, plus inline
+	reserved int64                // bytes of partial uploads, plus buffered
+	inline   int64                // bytes of the medium blobs in the database
+	buffered int64                // bytes of those that wait in memory for their commit
 	checked  map[jobs.Value]check // recent successful checks of large files
 	states   map[jobs.Value]*blobState
 	failure  writeFailure
@@ -184,7 +186,7 @@ func (f *Files) All() iter.Seq2[jobs.Value, int64] {
 	}
 }
 
-// Bytes returns the size of all files.
+// Bytes returns the size of all files, and of the medium blobs in the database.
 func (f *Files) Bytes() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()

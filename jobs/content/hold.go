@@ -16,10 +16,10 @@ import (
 type Held struct {
 	Sum   jobs.Value
 	Size  int64
-	Small []byte // the bytes of a blob of at most SmallBytes, which has no file
+	Small []byte // the bytes of a small blob or an inline input, which has no file
 
-	files    *Files
-	state    *blobState // nil for a small blob
+	files    *Files     // nil if the blob takes no room
+	state    *blobState // nil if it has no file
 	released atomic.Bool
 }
 
@@ -98,9 +98,14 @@ func (h *Held) Named() {
 
 // Release ends the hold. The last hold unlinks the file if no row references the blob.
 func (h *Held) Release() {
-	if h.state == nil || h.released.Swap(true) {
+	if h.files == nil || h.released.Swap(true) {
 		return
 	}
+	if h.state == nil {
+		h.files.releaseBuffer(h.Size)
+		return
+	}
+
 	u := h.state
 	u.mu.Lock()
 	defer h.files.dropUser(h.Sum, u)
@@ -121,6 +126,8 @@ func (h *Held) Release() {
 // held blob is checked again when the last hold ends. Unlinking is not synced: Sweep removes any file
 // that a power loss brings back.
 func (f *Files) Dropped(sums ...jobs.Value) {
+	sums = slices.DeleteFunc(slices.Clone(sums), func(sum jobs.Value) bool { return !f.has(sum) })
+
 	var wg sync.WaitGroup
 	for chunk := range slices.Chunk(sums, len(sums)/maxConcurrentUnlinks+1) {
 		wg.Go(func() {

@@ -62,6 +62,9 @@ func (f *Files) receive(ctx context.Context, r io.Reader, max int64, c claim) (*
 		return nil, err
 	}
 
+	if c.mayInline {
+		return f.bufferOrWriteFile(in, head, c)
+	}
 	return f.writeFile(in, head, c)
 }
 

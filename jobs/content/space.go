@@ -18,6 +18,8 @@ const diskFullRetryDelay = 10 * time.Second
 type claim struct {
 	purpose space.Purpose
 	size    int64 // bytes reserved so far, counted in Files.reserved
+
+	mayInline bool // see ReceiveInput
 }
 
 // Room returns the bytes left for outputs, and the limit on the total size of blobs.

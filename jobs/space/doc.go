@@ -14,7 +14,7 @@
 // The terms are these:
 //
 //   - The reserve is the free space that the disk keeps for rows.
-//   - The room is what all blob files may take.
+//   - The room is what all blob files may take, and the inputs above 4 KiB that the database stores instead.
 //   - A client's share is a quarter of the room on an empty disk.
 //   - The last quarter of the room is for clients within their shares.
 //   - A margin is the part of a limit that new jobs or follow-ups leave to outputs.

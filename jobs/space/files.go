@@ -10,7 +10,7 @@ import (
 type Files struct {
 	Disk          Disk
 	MaxBytes      int64 // --max-content-bytes, or 0
-	Bytes         int64 // of the files, with partial uploads
+	Bytes         int64 // of the files, with partial uploads and the inputs that count towards InlineLimit
 	DatabaseBytes int64 // only Quota and Client need it
 	// WALBytes counts as free. Otherwise the WAL of a backlog's completions would lower the room, and take the margin from
 	// their outputs.
@@ -33,6 +33,15 @@ func (f Files) Ladder() Ladder {
 	l := RoomLadder(f.Bytes, room)
 	l.Stop[Replica] = onDisk
 	return l
+}
+
+// maxInlineBytes bounds the medium inputs in the database, which every purge reads.
+const maxInlineBytes = 128 << 20
+
+// InlineLimit returns the bytes of medium inputs that the database may store instead of files. Their pages do not
+// become free space as soon as their jobs end, so they take no more than the margin that new jobs leave to outputs.
+func (f Files) InlineLimit() int64 {
+	return min(maxInlineBytes, NewJob.margin(f.Ladder().Stop[Output]))
 }
 
 // RoomLadder returns the limits on files that have the given room, such as the peer's.

@@ -105,3 +105,20 @@ func TestLadder_isInTheManual(t *testing.T) {
 		}
 	}
 }
+
+func TestInlineLimit_isASixteenthOfTheRoomUpTo128MiB(t *testing.T) {
+	const mib = 1 << 20
+	for name, c := range map[string]struct {
+		files space.Files
+		want  int64
+	}{
+		"a large disk":           {space.Files{Disk: space.Disk{Total: 100_000 * mib, Free: 100_000 * mib}}, 128 * mib},
+		"a small disk":           {space.Files{Disk: space.Disk{Total: 320 * mib, Free: 320 * mib}}, 10 * mib},
+		"the flag":               {space.Files{Disk: space.Disk{Total: 320 * mib, Free: 320 * mib}, MaxBytes: 32 * mib}, 2 * mib},
+		"a flag beyond the disk": {space.Files{Disk: space.Disk{Total: 100 * mib, Free: 18 * mib}, MaxBytes: 1000 * mib}, mib},
+	} {
+		if got := c.files.InlineLimit(); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}

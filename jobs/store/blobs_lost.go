@@ -15,7 +15,7 @@ import (
 )
 
 // This file handles a blob that the disk has lost. The SQL table "names" maps each job, by its row
-// number n, to the blobs that it references. A small blob is stored inline, in the SQL table "contents".
+// number n, to the blobs that it references. Some blobs are stored inline: see blobs_inline.go.
 
 func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 	onDisk := map[jobs.Value]bool{}
@@ -110,8 +110,7 @@ func (w *refWriter) rowsWithLostBlob(sum jobs.Value, inRow int64) (rows []int64,
 
 // isIntact reports whether a blob is on this node, and deletes a damaged inline blob.
 func (w *refWriter) isIntact(sum jobs.Value) (bool, error) {
-	if h, exists := w.blobs.files.Hold(sum); exists {
-		w.held = append(w.held, h)
+	if w.holdFile(sum) {
 		return true, nil
 	}
 	var b []byte
@@ -121,7 +120,7 @@ func (w *refWriter) isIntact(sum jobs.Value) (bool, error) {
 	case err != nil || sha512.Sum512(b) == sum:
 		return true, err
 	}
-	return false, w.db.exec("DELETE FROM contents WHERE sum = ?", sum[:])
+	return false, w.deleteInline(deleteInlineSQL, sum)
 }
 
 // recordBlobLoss handles a lost blob of row n: an open job fails, a completed job loses its output.

@@ -36,7 +36,7 @@ func (s *Blobs) Pressure() Pressure {
 // measure is content.Files.Measure with the size of the database.
 func (s *Blobs) measure() (space.Files, error) {
 	m, err := s.files.Measure()
-	m.DatabaseBytes = s.Disk().StoreBytes
+	m.DatabaseBytes = max(s.Disk().StoreBytes-s.disk.inlineBytes.Load(), 0)
 	return m, err
 }
 

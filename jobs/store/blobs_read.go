@@ -39,25 +39,21 @@ func (s *Blobs) openChecked(ctx context.Context, t *taskRow, c jobs.Content) (io
 	case t.Source != nil && s.opt.Journals != nil:
 		// The job belongs to a local run, and was indexed from the run's journal. It has no input, so c is its output.
 		return s.opt.Journals.Open(t.Source, t.Source.Output)
-	case c.Size > content.SmallBytes:
-		f, err := s.files.OpenChecked(c.Sum)
-		if err != nil {
-			return nil, err
-		}
-		return f, nil
 	}
-	var err error
-	b := t.smallBlob(c.Sum)
-	if b == nil {
-		err = s.lookup(ctx, inlineBlobSQL, c.Sum[:]).Scan(&b)
+
+	b, err := s.readInline(ctx, t, c)
+	if err == nil {
+		return nopCloser{bytes.NewReader(b)}, nil
 	}
-	if err == sql.ErrNoRows {
-		return nil, fs.ErrNotExist
+	if err != fs.ErrNotExist || c.Size <= content.SmallBytes {
+		return nil, err
 	}
-	if err == nil && sha512.Sum512(b) != c.Sum {
-		return nil, content.ErrDamaged
+
+	f, err := s.files.OpenChecked(c.Sum)
+	if err != nil {
+		return nil, err
 	}
-	return nopCloser{bytes.NewReader(b)}, s.readError("read a blob", err)
+	return f, nil
 }
 
 type nopCloser struct{ io.ReadSeeker }
@@ -173,7 +169,7 @@ func (s *Blobs) BlobHead(ctx context.Context, id jobs.ID, c jobs.Content, limit 
 		return nil
 	}
 	var body io.ReadCloser
-	if c.Size > max(limit, content.SmallBytes) && t.Source == nil {
+	if c.Size > max(limit, content.MediumBytes) && t.Source == nil {
 		body, err = s.files.Open(c.Sum)
 	} else {
 		body, err = s.openChecked(ctx, &t, c)

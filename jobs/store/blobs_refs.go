@@ -15,8 +15,8 @@ import (
 )
 
 // Blobs (inputs, attached files and outputs) are reference-counted. Each row of the SQL table "names"
-// is a reference from a job to a blob. Attached files up to content.SmallBytes are stored inline in the
-// table "contents"; larger blobs are files. Small inputs and outputs have no reference: see blobs_small.go.
+// is a reference from a job to a blob. The blob is a file, or is stored inline in the table "contents": see
+// blobs_inline.go. Small inputs and outputs have no reference: see blobs_small.go.
 
 // role is the reason why a job references a blob. The values are stored in names.role.
 type role int
@@ -27,7 +27,7 @@ const (
 	asRetryInput             // input or attached file of a failed job, kept for a retry
 )
 
-// Upload is a received blob: a file, or a small blob in memory that is committed together with
+// Upload is a received blob: a file, or a blob in memory that is committed together with
 // the first reference. See jobs.Upload.
 type Upload struct{ held *content.Held }
 
@@ -38,10 +38,16 @@ func (u *Upload) Release() { u.held.Release() }
 
 // Upload receives a blob of at most max bytes, for the purpose in ctx. The caller must release the result.
 func (s *Blobs) Upload(ctx context.Context, r io.Reader, max int64) (*Upload, error) {
-	if err := s.checkUpload(space.PurposeOf(ctx)); err != nil {
+	purpose := space.PurposeOf(ctx)
+	if err := s.checkUpload(purpose); err != nil {
 		return nil, err
 	}
-	h, err := s.files.Receive(ctx, r, max)
+
+	receive := s.files.ReceiveInput
+	if purpose == space.Output {
+		receive = s.files.Receive
+	}
+	h, err := receive(ctx, r, max)
 	if err != nil {
 		return nil, err
 	}
@@ -88,12 +94,10 @@ const (
 	isReferencedSQL = `SELECT 1 FROM names WHERE sum = ? LIMIT 1`
 	ownerRefSQL     = `SELECT size FROM names WHERE sum = ? AND owner = ? LIMIT 1`
 	refSizeSQL      = `SELECT size FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`
-	inlineBlobSQL   = `SELECT bytes FROM contents WHERE sum = ?`
-	saveInlineSQL   = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT (sum) DO UPDATE SET bytes = excluded.bytes WHERE bytes <> excluded.bytes`
 	blobUsageSQL    = `
 SELECT owner, sum(size) FROM (SELECT owner, max(size) AS size FROM names GROUP BY sum, owner)
 WHERE owner <> '' GROUP BY owner HAVING sum(size) > 0`
-	fileSumsSQL = `SELECT DISTINCT sum FROM names WHERE size > ?`
+	fileSumsSQL = `SELECT DISTINCT sum FROM names WHERE ` + IsFileSQL
 )
 
 // refWriter adds and drops blob references, and accounts for each client's blobs.
@@ -112,11 +116,12 @@ type refWriter struct {
 
 	// The remaining fields describe the open transaction.
 	used             map[string]int64 // the change in usage
+	inline           inlineUsage      // the change in the medium blobs of the database
 	unreferenced     []jobs.Content   // blobs that lost a reference
 	erased           []ownedBlob      // blobs of purged jobs
 	uploadRefChanges []uploadRefChange
 	held             []*content.Held       // files that must not be deleted meanwhile
-	arrived          map[jobs.Value][]byte // the small blobs of the peer's row that is being applied
+	arrived          map[jobs.Value][]byte // the blobs inside the peer's row that is being applied
 	uncached         []jobs.ID             // failed jobs whose inputs must be fetched
 }
 
@@ -138,7 +143,7 @@ func (w *refWriter) addUpload(n int64, as role, u jobs.Upload) error {
 	return w.add(n, as, u.Content(), smallBytes(u))
 }
 
-// smallBytes returns the bytes of a small upload, or else nil.
+// smallBytes returns the bytes of an upload that has no file, or else nil.
 func smallBytes(u jobs.Upload) []byte {
 	if own, ok := u.(*Upload); ok {
 		return own.held.Small
@@ -146,8 +151,8 @@ func smallBytes(u jobs.Upload) []byte {
 	return nil
 }
 
-// add makes the task of row n, which must have been saved, reference a blob. small has the bytes of a small blob; a larger
-// blob is already stored.
+// add makes the task of row n, which must have been saved, reference a blob. small has its bytes, or is nil
+// if the blob is already stored by hash.
 func (w *refWriter) add(n int64, as role, c jobs.Content, small []byte) error {
 	t, err := w.tasks.edit(n)
 	if t == nil {
@@ -157,10 +162,8 @@ func (w *refWriter) add(n int64, as role, c jobs.Content, small []byte) error {
 	if !t.isByHash(c.Sum[:], as) {
 		return nil
 	}
-	if small != nil {
-		if err := w.db.exec(saveInlineSQL, c.Sum[:], small); err != nil {
-			return err
-		}
+	if err := w.place(c, small); err != nil {
+		return err
 	}
 	owner := t.owner
 	isReferenced, err := w.isReferencedBy(owner, c.Sum[:])
@@ -290,19 +293,6 @@ func (w *refWriter) eraseUploads(t *taskRow) {
 	}
 }
 
-// deleteInlineBlobs deletes the inline blobs that lost their last reference in this transaction.
-func (w *refWriter) deleteInlineBlobs() error {
-	for _, c := range w.unreferenced {
-		if c.Size > content.SmallBytes {
-			continue
-		}
-		if err := w.db.exec("DELETE FROM contents WHERE sum = ?1 AND NOT EXISTS (SELECT 1 FROM names WHERE sum = ?1)", c.Sum[:]); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // isReferenced reports whether a job or a parked version (see replica_parked.go) references a blob.
 func (s *Blobs) isReferenced(sum jobs.Value) (bool, error) {
 	if s.parked.isReferenced(sum) {
@@ -380,6 +370,7 @@ func (w *refWriter) commit() {
 		}
 	}
 	w.usageMu.Unlock()
+	w.blobs.addInlineUsage(w.inline)
 	w.blobs.uncached.add(w.uncached...)
 	w.releaseHeld()
 	for _, c := range w.erased {
@@ -411,6 +402,7 @@ func (w *refWriter) releaseHeld() {
 }
 
 func (w *refWriter) reset() {
+	w.inline = inlineUsage{}
 	clear(w.used)
 	clear(w.arrived)
 	w.unreferenced = w.unreferenced[:0]
@@ -426,6 +418,9 @@ func (s *Blobs) openBlobs(ctx context.Context) (err error) {
 	opt := content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, WALBytes: s.disk.walBytes, Log: s.opt.Log, StatDisk: s.opt.StatDisk}
 	s.files, err = content.Open(filepath.Join(s.dir, datadir.Blobs), opt)
 	if err != nil {
+		return err
+	}
+	if err := s.loadInlineUsage(ctx); err != nil {
 		return err
 	}
 	if _, err := s.files.Sweep(); err != nil {

@@ -208,7 +208,7 @@ func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	if u.held.Size == 0 {
 		return nil
 	}
-	ownHold, err := s.duplicateHold(u.held)
+	ownHold, err := s.duplicateHold(ctx, u.held)
 	if err != nil {
 		return err
 	}
@@ -243,7 +243,11 @@ func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	return errors.Join(err, refused)
 }
 
-func (s *Blobs) duplicateHold(h *content.Held) (*content.Held, error) {
+// duplicateHold returns a hold that may last long. So it moves a medium blob from memory to a file.
+func (s *Blobs) duplicateHold(ctx context.Context, h *content.Held) (*content.Held, error) {
+	if len(h.Small) > content.SmallBytes {
+		return s.files.Receive(ctx, bytes.NewReader(h.Small), h.Size)
+	}
 	if h.Small != nil {
 		return &content.Held{Sum: h.Sum, Size: h.Size, Small: h.Small}, nil
 	}
@@ -264,7 +268,7 @@ func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 	}
 
 	if held, ok := s.uploads.get(owner, sum); ok {
-		if own, err := s.duplicateHold(held); err == nil {
+		if own, err := s.duplicateHold(ctx, held); err == nil {
 			return &Upload{own}, nil
 		}
 	}
@@ -277,18 +281,24 @@ func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		b, err = s.ownedSmallBlob(ctx, owner, sum)
 	case err != nil:
 		return nil, s.readError("look up a blob", err)
-	case size <= content.SmallBytes:
-		err = s.lookup(ctx, inlineBlobSQL, sum[:]).Scan(&b)
 	default:
 		if held, ok := s.files.Hold(sum); ok {
 			return &Upload{held}, nil
 		}
-		return nil, errNotUploaded(sum)
+		err = s.lookup(ctx, inlineBlobSQL, sum[:]).Scan(&b)
 	}
 	if err == sql.ErrNoRows || err == nil && sha512.Sum512(b) != sum { // if the bytes are damaged, a new upload will replace them
 		return nil, errNotUploaded(sum)
 	}
-	return &Upload{&content.Held{Sum: sum, Size: int64(len(b)), Small: b}}, s.readError("read a blob", err)
+	if err != nil {
+		return nil, s.readError("read a blob", err)
+	}
+
+	held, err := s.duplicateHold(ctx, &content.Held{Sum: sum, Size: int64(len(b)), Small: b})
+	if err != nil {
+		return nil, err
+	}
+	return &Upload{held}, nil
 }
 
 // OpenUpload opens an upload for copying. The receiver must verify the hash.

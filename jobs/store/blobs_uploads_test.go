@@ -219,7 +219,7 @@ func TestTask_attachedFilesSurviveRetryAndEndWithJob(t *testing.T) {
 
 func TestTask_missingAttachedFileFailsJob(t *testing.T) {
 	k := newTaskStore(t)
-	j := k.submit(1, nil, make([]byte, 9000))
+	j := k.submit(1, nil, make([]byte, 40_000))
 	mustClose(t, k)
 	k.removeFiles()
 	k.open()

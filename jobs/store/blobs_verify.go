@@ -29,12 +29,12 @@ const (
 
 // blobsSQL selects a page of the referenced blobs after the hash ?1, with the fields of referencedBlob.
 const blobsSQL = `
-SELECT sum, max(size), max(size) <= ?3 AND NOT EXISTS (SELECT 1 FROM contents WHERE contents.sum = names.sum)
+SELECT sum, max(size), max(size) <= ?3 AND EXISTS (SELECT 1 FROM contents WHERE contents.sum = names.sum)
 FROM names WHERE sum > ?1 GROUP BY sum ORDER BY sum LIMIT ?2`
 
 type referencedBlob struct {
 	jobs.Content
-	isRowMissing bool // an inline blob that is not in the database
+	isInline bool // the database has the blob
 }
 
 // WatchBlobs first does the reads that would delay a start. Then it calls VerifyBlobs every interval until ctx is done,
@@ -71,11 +71,10 @@ func (s *Blobs) WatchBlobs(ctx context.Context, interval time.Duration) error {
 // the peer for missing blobs, including the inputs of failed jobs.
 func (s *Blobs) CheckBlobs(ctx context.Context) error {
 	err := s.eachBlob(ctx, jobs.Value{}, func(b referencedBlob) error {
-		if b.Size > content.SmallBytes {
-			if size, err := s.files.Size(b.Sum); err == nil && size == b.Size {
-				return nil
-			}
-		} else if !b.isRowMissing {
+		if b.isInline {
+			return nil
+		}
+		if size, err := s.files.Size(b.Sum); err == nil && size == b.Size {
 			return nil
 		}
 		return s.verifyBlob(ctx, b.Content)
@@ -110,10 +109,10 @@ func (s *Blobs) eachBlob(ctx context.Context, after jobs.Value, f func(reference
 	for {
 		page, err := sqlrows.Collect(ctx, s.query, blobsSQL, func(r scanner) (b referencedBlob, err error) {
 			var sum []byte
-			err = r.Scan(&sum, &b.Size, &b.isRowMissing)
+			err = r.Scan(&sum, &b.Size, &b.isInline)
 			copy(b.Sum[:], sum)
 			return b, err
-		}, after[:], blobPage, content.SmallBytes)
+		}, after[:], blobPage, content.MediumBytes)
 		if err != nil {
 			return s.readError("list blobs", err)
 		}
@@ -135,11 +134,10 @@ func (s *Blobs) eachBlob(ctx context.Context, after jobs.Value, f func(reference
 }
 
 // verifyBlob compares a blob with its hash, and handles its loss.
-func (s *Blobs) verifyBlob(ctx context.Context, c jobs.Content) (err error) {
-	if c.Size > content.SmallBytes {
+func (s *Blobs) verifyBlob(ctx context.Context, c jobs.Content) error {
+	_, err := s.readInline(ctx, new(taskRow), c)
+	if err == fs.ErrNotExist && c.Size > content.SmallBytes {
 		err = s.files.Verify(ctx, c.Sum)
-	} else {
-		_, err = s.openChecked(ctx, new(taskRow), c) // an inline blob needs no Close
 	}
 	if errors.Is(err, content.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
 		return s.handleLostBlob(ctx, c.Sum, 0, errors.Is(err, content.ErrDamaged))

@@ -63,7 +63,7 @@ func TestCheckBlobs_findsMissingAndTruncatedFiles(t *testing.T) {
 		"missing": os.Remove,
 		"damaged": func(name string) error { return os.Truncate(name, 5000) },
 	} {
-		k, input := newTaskStore(t), bytes.Repeat([]byte("in"), 5000)
+		k, input := newTaskStore(t), bytes.Repeat([]byte("in"), 20_000)
 		lost, intact := k.submit(1, input), k.submit(2, input[1:])
 		if err := damage(k.blobPath(input)); err != nil {
 			t.Fatal(err)
@@ -78,7 +78,7 @@ func TestCheckBlobs_findsMissingAndTruncatedFiles(t *testing.T) {
 }
 
 func TestVerifyBlobs_continuesWhereItsLimitStoppedIt(t *testing.T) {
-	const count, size = 5, 5000
+	const count, size = 5, 40_000
 	k := newTaskStore(t)
 	for i := range byte(count) {
 		input := bytes.Repeat([]byte{i}, size)
@@ -95,7 +95,7 @@ func TestVerifyBlobs_continuesWhereItsLimitStoppedIt(t *testing.T) {
 }
 
 func TestUpload_replacesADamagedFile(t *testing.T) {
-	k, input := newTaskStore(t), bytes.Repeat([]byte("in"), 5000)
+	k, input := newTaskStore(t), bytes.Repeat([]byte("in"), 20_000)
 	first := k.submit(1, input)
 	k.flipBit(input)
 	k.submit(2, input)

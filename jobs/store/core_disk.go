@@ -46,9 +46,10 @@ type diskWatch struct {
 	dir       string
 	limit     int64 // Limits.StoreBytes
 	stat      func(dir string) (disk.Space, error)
-	usedBytes func() int64 // see Usage.Used
+	usedBytes func() int64 // Usage.Used plus Usage.Inline
 
-	isWALHeld atomic.Bool // a reader prevented the latest truncation
+	isWALHeld   atomic.Bool  // a reader prevented the latest truncation
+	inlineBytes atomic.Int64 // see Usage.Inline
 
 	mu   sync.Mutex // guards the rest
 	at   time.Time
@@ -82,7 +83,8 @@ func (d *diskWatch) read() Disk {
 	d.walPeak = min(max(d.walPeak, k.WALBytes), usualWALBytes)
 	walGrowth := max(d.walPeak-k.WALBytes, 0)
 
-	database := fs.DatabaseLadder(k.StoreBytes, d.limit, k.WALBytes)
+	rowBytes := k.StoreBytes - d.inlineBytes.Load()
+	database := fs.DatabaseLadder(rowBytes, d.limit, k.WALBytes)
 	k.Ladder = fs.Ladder(0, walGrowth)
 	if !database.Refuses(space.NewJob) && !k.Ladder.Refuses(space.NewJob) {
 		return k // saves the query
@@ -104,7 +106,7 @@ func (d *diskWatch) read() Disk {
 	case database.Refuses(space.NewJob):
 		k.IsAtLimit = true
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the database has reached its limit: it takes %d bytes, the limit is %d; raise --max-store-bytes, purge jobs, or shorten --retention",
-			k.StoreBytes+k.WALBytes, d.limit).Retry(fullRetryAfter)
+			rowBytes+k.WALBytes, d.limit).Retry(fullRetryAfter)
 	}
 
 	k.IsWALHeld = k.Full != nil && k.WALBytes > usualWALBytes && d.isWALHeld.Load()
@@ -127,16 +129,19 @@ func (s *core) Disk() Disk { return s.disk.usage() }
 // Usage compares the contents of the database with the room for them. All sizes are in bytes.
 type Usage struct {
 	Space disk.Space // zero if unknown
-	// Used is the size of the pages that hold data. Reusable is the rest of the file, which deleting jobs does not shrink.
-	Used, Reusable int64
+	// Inline is the size of the pages of medium inputs, which count as files, and Used that of the other pages with data.
+	// Reusable is the rest of the file, which deleting jobs does not shrink.
+	Used, Inline, Reusable int64
 	// Share is the size beyond which the history yields to new jobs.
 	Share int64
 }
 
 // Usage measures the database and its file system.
 func (s *core) Usage() Usage {
-	u := Usage{Used: s.usedBytes()}
-	u.Reusable = max(datadir.FileSize(s.dir, datadir.Database)-u.Used, 0)
+	used := s.usedBytes()
+	u := Usage{Inline: min(s.disk.inlineBytes.Load(), used)}
+	u.Used = used - u.Inline
+	u.Reusable = max(datadir.FileSize(s.dir, datadir.Database)-used, 0)
 	if fs, err := s.disk.stat(s.dir); err == nil {
 		u.Space = fs
 	}

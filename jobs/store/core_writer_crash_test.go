@@ -3,6 +3,7 @@
 package store_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -224,5 +225,51 @@ func TestPowerLoss(t *testing.T) {
 				t.Errorf("%d of %d states have losses: the check finds too little", len(wrong), states)
 			}
 		})
+	}
+}
+
+// Guarantee: kills.
+func TestPowerLoss_keepsTheMediumInputsOfAcknowledgedJobs(t *testing.T) {
+	tier.Slow(t)
+	jobstest.SkipIfRace(t)
+	t.Parallel()
+	inputOf := func(i int) []byte { return bytes.Repeat([]byte{byte(1 + i)}, 20_000) }
+
+	dir := storetest.FastDir(t)
+	var rec recording
+	onDisk(t, dir, func(op diskOp) (int32, int) {
+		if op.kind != opOpen {
+			op.data = bytes.Clone(op.data)
+			rec.ops = append(rec.ops, op)
+		}
+		return 0, 0
+	})
+	s := mustOpen(t, dir, store.Options{Node: "a", DSN: onFault + "&_pragma=wal_autocheckpoint(25)"})
+	k := &taskStore{Store: s, t: t, attached: map[jobs.ID][][]byte{}}
+	for i := range 12 {
+		k.submit(byte(1+i), inputOf(i))
+		rec.acks = append(rec.acks, len(rec.ops))
+	}
+	mustClose(t, s)
+
+	rng := rand.New(rand.NewPCG(1, 1))
+	for n := rec.acks[0]; n <= rec.acks[len(rec.acks)-1]; n += 1 + rng.IntN(tier.Of(80, 20)) {
+		crashed := storetest.FastDir(t)
+		jobstest.Check(t, rec.crash(crashed, n, rng.IntN(2) == 0, rng))
+		s := mustOpen(t, crashed, store.Options{Node: "a"})
+
+		for i, ackedAt := range rec.acks {
+			j, found, err := s.Job(t.Context(), jobs.ID{byte(1 + i)})
+			jobstest.Check(t, err)
+			if !found && ackedAt > n {
+				continue
+			}
+
+			f, err := s.Blobs.Input(t.Context(), j)
+			if !bytes.Equal(storetest.ReadFile(t, f, err), inputOf(i)) {
+				t.Errorf("power lost after operation %d: job %d has another input", n, i)
+			}
+		}
+		mustClose(t, s)
 	}
 }

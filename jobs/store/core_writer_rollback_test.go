@@ -103,7 +103,7 @@ func (f *cacheFixture) caches(ids []jobs.ID) string {
 		kinds[i].Attempts = jobs.AttemptStats{} // counted since the start, and not stored
 	}
 	fmt.Fprintln(&b, "counts:", homes, kinds, f.w.counts.open(), f.w.tallies.byOwner, f.Parking().Jobs, *sizes)
-	fmt.Fprintln(&b, "owners:", f.JobTable.owned.open, f.JobTable.owned.pending, f.w.refs.usage)
+	fmt.Fprintln(&b, "owners:", f.JobTable.owned.open, f.JobTable.owned.pending, f.w.refs.usage, f.Blobs.files.InlineBytes(), f.disk.inlineBytes.Load())
 	fmt.Fprintln(&b, "positions:", f.Head(), f.ResultsHead(), f.Reading(), f.floor.Load(), f.Replica.NeededProtocol())
 	return b.String()
 }

@@ -141,6 +141,7 @@
 //	blobs_read.go              opens a job's input, output or stderr
 //	blobs_refs.go              counts the references, and deletes unused blobs
 //	blobs_small.go             small blobs, which are stored in the database
+//	blobs_inline.go            small attached files and medium inputs, which it stores by hash
 //	blobs_usage.go             sums the small blobs of each owner after a start
 //	blobs_last_quarter.go      keeps one client's outputs from filling the disk
 //	blobs_pressure.go          how close the blobs are to their limits
@@ -159,6 +160,7 @@
 //	replica_open_first.go      sends the open jobs ahead of a backfill
 //	replica_receive.go         merges the peer's rows
 //	replica_briefs.go          the details that accompany the row of a program job
+//	replica_inline.go          the medium input that accompanies it
 //	replica_blobs.go           serves and fetches blobs
 //	replica_input_cache.go     fetches the inputs of failed jobs
 //	replica_parked.go          the peer's rows that wait for their blobs

@@ -76,7 +76,7 @@ func (w *jobWriter) recordChange(was *jobs.Job, r *row, copied bool) error {
 	w.counts.count(*was, *now)
 	w.rows.cacheRow(*r)
 
-	full, err := w.tasks.withBrief(r)
+	full, err := w.tasks.forFeed(r)
 	if err != nil {
 		return err
 	}

@@ -76,11 +76,10 @@ func (s *Blobs) Room() (int64, error) {
 // Files returns the directory of the large blobs.
 func (s *Blobs) Files() *content.Files { return s.files }
 
-// FileBytes returns the total size of the blob files.
+// FileBytes returns the size of the blobs that count against Room.
 func (s *Blobs) FileBytes() int64 { return s.files.Bytes() }
 
-// TakesRoom reports whether storing a blob would reduce Room: the blob is too large to be stored in the database,
-// and nothing refers to it yet.
+// TakesRoom reports whether storing a blob would reduce Room: the blob is not small, and nothing refers to it yet.
 func (s *Blobs) TakesRoom(c jobs.Content) (bool, error) {
 	if c.Size <= content.SmallBytes {
 		return false, nil
@@ -148,7 +147,7 @@ func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (change
 // blobArrived schedules a recheck of the parked versions waiting for a blob.
 func (w *parkedWriter) blobArrived(h *content.Held) error {
 	if w.committed.isReferenced(h.Sum) && h.Small != nil {
-		if err := w.db.exec(saveInlineSQL, h.Sum[:], h.Small); err != nil {
+		if err := w.refs.saveInline(h.Sum, h.Small); err != nil {
 			return err
 		}
 	}

@@ -34,7 +34,10 @@ func (s *core) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner
 		return wrap(readingBrief, err)
 	}
 	t.Action = t.actionFrom(action)
-	return setBrief(r, &t, stderr, s.LeaseTime(), query)
+	if err := setBrief(r, &t, stderr, s.LeaseTime(), query); err != nil {
+		return err
+	}
+	return carryInput(r, query)
 }
 
 // readingBrief is the prefix of an error that occurs while a brief is read.
@@ -94,8 +97,17 @@ func (w *taskWriter) withBrief(r *row) (jobs.Row, error) {
 	return out, err
 }
 
+// forFeed is withBrief for a changed row. Unless it came from the peer, it may also carry its input.
+func (w *taskWriter) forFeed(r *row) (jobs.Row, error) {
+	out, err := w.withBrief(r)
+	if err == nil && r.via == (jobs.ID{}) {
+		err = carryInput(&out, w.db.row)
+	}
+	return out, err
+}
+
 func (w *taskWriter) attachBriefToLastChange(r *row) (err error) {
-	w.rows.changed[len(w.rows.changed)-1].Row, err = w.withBrief(r)
+	w.rows.changed[len(w.rows.changed)-1].Row, err = w.forFeed(r)
 	return err
 }
 

@@ -49,7 +49,10 @@ func (b *briefReader) addBrief(r *jobs.Row, n int64, query func(string, ...any) 
 	t := b.task
 	b.task.n = 0
 	t.Action = t.actionFrom(b.action)
-	return setBrief(r, &t, b.stderr, b.now(), query)
+	if err := setBrief(r, &t, b.stderr, b.now(), query); err != nil {
+		return err
+	}
+	return carryInput(r, query)
 }
 
 func (b *briefReader) close() {

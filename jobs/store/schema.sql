@@ -14,7 +14,7 @@
 --   lease    only in memory (`lease.Table`), at      tasks.phase = 1; tasks.due is the deadline,
 --            the node jobs.home                      tasks.attempt the number, and tasks.info has the worker
 --   input    not stored; jobs.v1 is its hash         tasks.input is its hash; the bytes are in
---                                                    tasks.small_input or a file
+--                                                    tasks.small_input, contents or a file
 --   output   jobs.result                             tasks.output is its hash; the bytes are in
 --                                                    tasks.small_output or a file
 --   error    jobs.err                                jobs.err; stderr is in actions.stderr
@@ -22,9 +22,10 @@
 --
 -- The API shows an open job as "leased" if it has a lease, and otherwise as "queued".
 --
--- Blobs are the inputs, outputs and attached files of program jobs. A blob of over 4 KiB is the file content/ab/HEX
--- in the data directory, where HEX is its SHA-512 and ab the first two digits. A smaller input or output is in tasks,
--- and a smaller attached file in contents. An empty blob is not stored. Inputs are deleted when the job is completed
+-- Blobs are the inputs, outputs and attached files of program jobs. An input or output of up to 4 KiB is in tasks,
+-- and such an attached file in contents. So are inputs of up to 32 KiB, within a limit. Any other blob is the file
+-- content/ab/HEX in the data directory, where HEX is its SHA-512 and ab the first two digits.
+-- An empty blob is not stored. Inputs are deleted when the job is completed
 -- or cancelled (but see tasks.small_input). Outputs, and the inputs of failed jobs, are deleted at tasks.due.
 --
 -- Also only in memory: the progress of a hash job since its last checkpoint, results that are reserved for a pull,
@@ -300,7 +301,8 @@ CREATE TABLE names (
   PRIMARY KEY (sum, owner, n, role)
 ) WITHOUT ROWID, STRICT;
 
--- One row per attached file of up to 4 KiB, however many jobs share it. Replicated with the rows of those jobs.
+-- One row per attached file of up to 4 KiB, and per input of 4 to 32 KiB that has no file, however many jobs share it.
+-- Replicated with the rows of those jobs.
 CREATE TABLE contents (
   -- Local. Unrelated to jobs.n.
   n     INTEGER PRIMARY KEY,

@@ -124,9 +124,9 @@ func (t *taskRow) isActionIntact(stored, v1 []byte) bool {
 }
 
 const inlineBlobsSQL = `
-SELECT r.sum, c.bytes FROM (SELECT DISTINCT sum FROM names WHERE size <= ?) AS r LEFT JOIN contents AS c ON c.sum = r.sum`
+SELECT r.sum, c.bytes FROM (SELECT DISTINCT sum FROM names WHERE NOT (` + IsFileSQL + `)) AS r LEFT JOIN contents AS c ON c.sum = r.sum`
 
-// checkInlineBlobs checks the small blobs that are stored by hash.
+// checkInlineBlobs checks the blobs that the database stores by hash.
 func (c *lossFinder) checkInlineBlobs(ctx context.Context) error {
 	return sqlrows.Each(ctx, c.db.QueryContext, inlineBlobsSQL, func(from scanner) error {
 		var column, b []byte
@@ -142,7 +142,7 @@ func (c *lossFinder) checkInlineBlobs(ctx context.Context) error {
 
 		losses, err := BlobLosses(ctx, c.db, sum, lossReason(b))
 		for _, l := range losses {
-			if c.schema >= schemaSmallInRow {
+			if c.schema >= schemaSmallInRow && len(b) <= content.SmallBytes {
 				l.Role = RoleFile // small inputs are stored in the job's row, so the lost blob is an attached file
 			}
 			c.losses = append(c.losses, l)

@@ -30,8 +30,9 @@ const (
 // It also converts a file of 0.9.0 or earlier, on which ReleasePages has no effect.
 func (s *core) Compact(ctx context.Context) error {
 	u := s.Usage()
-	fits := u.Space.Total == 0 || u.Used < u.Space.Free+s.disk.walBytes() // the copy passes through the WAL
-	if u.Reusable < max(minCompactGain, u.Used/2) || u.Used > maxCompactBytes || !fits {
+	used := u.Used + u.Inline
+	fits := u.Space.Total == 0 || used < u.Space.Free+s.disk.walBytes() // the copy passes through the WAL
+	if u.Reusable < max(minCompactGain, used/2) || used > maxCompactBytes || !fits {
 		return s.Err()
 	}
 

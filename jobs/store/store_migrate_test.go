@@ -56,7 +56,7 @@ func TestMigration_announcesEachStep(t *testing.T) {
 		want      []string
 	}{
 		{"new database", t.TempDir(), nil},
-		{"schema 7", old, []string{"check the file", "schema 8", "schema 9", "schema 10", "schema 11", "number the ended jobs", "regroup the failed jobs"}},
+		{"schema 7", old, []string{"check the file", "schema 8", "schema 9", "schema 10", "schema 11", "schema 12", "number the ended jobs", "regroup the failed jobs"}},
 		{"migrated", old, nil},
 	} {
 		var log strings.Builder

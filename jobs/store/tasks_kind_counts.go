@@ -312,7 +312,7 @@ func (s *TaskTable) AheadOfTask(ctx context.Context, j jobs.Job, owner string, l
 	return n, s.readError("count the jobs ahead in the queue", err)
 }
 
-// Contents returns the total size of the blob files and its limit, in bytes.
+// Contents returns the size of the blobs that count against the room for files, and its limit, in bytes.
 func (s *Blobs) Contents() (used, maxBytes int64, err error) {
 	_, maxBytes, err = s.files.Room()
 	return s.files.Bytes(), maxBytes, err

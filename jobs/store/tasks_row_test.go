@@ -93,7 +93,10 @@ func (k *taskStore) lease(worker string) *jobs.TaskLease {
 
 func (k *taskStore) complete(ticket string, output []byte) (jobs.Outcome, error) {
 	k.t.Helper()
-	u := k.upload(output)
+	u, err := k.Leases.UploadOutput(k.t.Context(), ticket, bytes.NewReader(output), 1<<30)
+	if err != nil {
+		return jobs.Outcome{}, err
+	}
 	defer u.Release()
 	return storetest.Report(k.t.Context(), k.Store, jobs.TaskReport{Ticket: ticket, Output: u, Type: "text/plain"})
 }
@@ -120,7 +123,7 @@ func (k *taskStore) files() int {
 // The sizes cover empty blobs, inline blobs and files.
 func TestTask_inputToOutputForAllBlobSizes(t *testing.T) {
 	t.Parallel()
-	for _, size := range []int{0, 1, content.SmallBytes, content.SmallBytes + 1, 1 << 20} {
+	for _, size := range []int{0, 1, content.SmallBytes, content.SmallBytes + 1, content.MediumBytes, 1 << 20} {
 		k := newTaskStore(t)
 		input := bytes.Repeat([]byte("x"), size)
 		j := k.submit(1, input)

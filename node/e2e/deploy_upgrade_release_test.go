@@ -90,7 +90,7 @@ func TestUpgrade_finishesTheWorkOfTheLastRelease(t *testing.T) {
 	}
 }
 
-// The schemas are equal, so the data directories stay in place, as upgrading.md says.
+// The last release has an older schema, so each node copies from its peer, as upgrading.md says.
 //
 // Guarantee: deployment.
 func TestUpgrade_lastReleaseFinishesTheWorkAfterARollback(t *testing.T) {
@@ -98,28 +98,77 @@ func TestUpgrade_lastReleaseFinishesTheWorkAfterARollback(t *testing.T) {
 	t.Parallel()
 	released := buildCommit(t, lastRelease)
 	p := newReleasePair(t, map[string]string{}, "--keep-inputs")
-	p.beginWork("upgraded", releaseFeatures)
-	p.install("a", released)
-	p.install("b", released)
+	replicated := maps.Clone(releaseFeatures)
+	delete(replicated, "kept")
+	p.beginWork("upgraded", replicated)
+
+	for _, n := range p.nodes() {
+		p.checkReplicas()
+		n.Stop()
+		old := harness.Launch(t, "the release", released, "node", "--data-dir", n.Dir, "--name", n.label, "--listen", jobstest.ReserveAddr(t))
+		if code := old.Wait(harness.DownTimeout); code == 0 || !strings.Contains(old.Log.String(), "this release knows up to 11") {
+			t.Fatalf("the release on the new database: exit code %d, %s", code, old.Log.String())
+		}
+
+		n.wipe()
+		p.startWith(n, released)
+	}
 	p.finishWork()
 }
 
+// The workers of the last release expect only inputs of up to 4 KiB in a batch of leases.
+//
+// Guarantee: deployment.
+func TestUpgrade_workersOfTheLastReleaseGetMediumInputs(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	harness.Need(t, false, "python3", "node")
+	dir := t.TempDir()
+	for name, text := range map[string]string{
+		"workmanager.py":  releasedLibrary(t, lastRelease, ".py"),
+		"workmanager.mjs": releasedLibrary(t, lastRelease, ".mjs"),
+		"echo.py":         `import sys, workmanager; workmanager.Client(sys.argv[1]).work("py", lambda job: job.data, concurrency=100)`,
+		"echo.mjs":        `import { Client } from "./workmanager.mjs"; await new Client({ nodes: process.argv[2] }).work("js", (job) => job.data, { concurrency: 100 });`,
+	} {
+		harness.WriteText(t, filepath.Join(dir, name), text)
+	}
+
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	for kind, worker := range map[string][]string{
+		"go": {buildCommit(t, lastRelease), "worker", "--node", n.URL(""), "--kind", "go", "-j", "4", "--", "cat"},
+		"py": {"python3", filepath.Join(dir, "echo.py"), n.URL("")},
+		"js": {"node", filepath.Join(dir, "echo.mjs"), n.URL("")},
+	} {
+		inputs := map[string]string{}
+		for i := range 120 { // more than one response carries
+			input := mediumSized(fmt.Sprint(kind, i))
+			inputs[n.Submit(kind, input)] = input
+		}
+
+		harness.Launch(t, kind+" worker", worker...)
+		for id, input := range inputs {
+			n.AwaitOutput(id, input)
+		}
+	}
+}
+
+// mediumSized returns a distinct input that the database stores, but not in its job's row.
+func mediumSized(name string) string { return strings.Repeat(name+"\n", 20_000/len(name)) }
+
 // A node appends zeros to its database before a commit, and a kill may leave them there.
-func TestUpgrade_lastReleaseOpensADatabaseWithAppendedZeros(t *testing.T) {
+func TestUpgrade_opensADatabaseOfTheLastReleaseWithAppendedZeros(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	released := buildCommit(t, lastRelease)
-	p := newReleasePair(t, map[string]string{}, "--keep-inputs")
-	p.beginWork("upgraded", features{"empty": releaseFeatures["empty"]})
+	p := newReleasePair(t, map[string]string{"a": released}, "--keep-inputs")
+	p.beginWork("killed", features{"empty": releaseFeatures["empty"]})
 	p.a.Kill()
 
 	file := jobstest.Must(os.OpenFile(filepath.Join(p.a.Dir, "workmanager.db"), os.O_WRONLY|os.O_APPEND, 0))
 	jobstest.Must(file.Write(make([]byte, 4<<20+1000)))
 	jobstest.Check(t, file.Close())
 
-	p.closed.builds["a"] = released
-	p.a.Node = p.as("client", p.closed.up("a"))
-	p.awaitRedundant()
+	p.startWith(p.a, harness.Binary)
 	p.finishWork()
 }
 
@@ -187,6 +236,7 @@ var schema10Features = schema9Features.with(features{
 var schema9Features = features{
 	"hash":     (*releasePair).beginHashJob,
 	"blobs":    (*releasePair).beginLargeJobs,
+	"medium":   (*releasePair).beginMediumJobs,
 	"group":    (*releasePair).beginGroup,
 	"unique":   (*releasePair).beginUniqueJobs,
 	"schedule": (*releasePair).beginSchedule,
@@ -239,15 +289,17 @@ func (p *releasePair) as(role string, n *harness.Node) *harness.Node {
 }
 
 // upgrade restarts a node with the build under test.
-func (p *releasePair) upgrade(name string) { p.install(name, harness.Binary) }
-
-// install restarts a node with another program.
-func (p *releasePair) install(name, program string) {
+func (p *releasePair) upgrade(name string) {
 	n := map[string]*pairNode{"a": p.a, "b": p.b}[name]
 	p.checkReplicas()
 	n.Stop()
-	p.closed.builds[name] = program
-	n.Node = p.as("client", p.closed.up(name))
+	p.startWith(n, harness.Binary)
+}
+
+// startWith starts a stopped node with the given program.
+func (p *releasePair) startWith(n *pairNode, program string) {
+	p.closed.builds[n.label] = program
+	n.Node = p.as("client", p.closed.up(n.label))
 	p.restarted = time.Now()
 	p.awaitRedundant()
 }
@@ -328,9 +380,17 @@ func (p *releasePair) beginHashJob(n *harness.Node, data string) func(*harness.N
 	}
 }
 
-// beginLargeJobs leaves a completed, a failed, a leased and a queued job, whose blobs are files.
 func (p *releasePair) beginLargeJobs(n *harness.Node, kind string) func(*harness.Node) {
-	blob := func(name string) string { return fileSized(kind + " " + name) }
+	return p.beginJobsWithBlobs(n, kind, fileSized)
+}
+
+func (p *releasePair) beginMediumJobs(n *harness.Node, kind string) func(*harness.Node) {
+	return p.beginJobsWithBlobs(n, kind, mediumSized)
+}
+
+// beginJobsWithBlobs leaves a completed, a failed, a leased and a queued job.
+func (p *releasePair) beginJobsWithBlobs(n *harness.Node, kind string, sized func(string) string) func(*harness.Node) {
+	blob := func(name string) string { return sized(kind + " " + name) }
 	completed := n.Submit(kind, blob("completed"))
 	p.runOnlyJob(n, kind, blob("completed"))
 	failed := n.Submit(kind, blob("failed"))

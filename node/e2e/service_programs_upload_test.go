@@ -63,7 +63,7 @@ func awaitBlobs(n *harness.Node, want ...string) {
 }
 
 // fileSized returns a distinct blob that is too large to be stored in the database.
-func fileSized(name string) string { return strings.Repeat(name+"\n", 20<<10/len(name)) }
+func fileSized(name string) string { return strings.Repeat(name+"\n", 40<<10/len(name)) }
 
 // Oversized, truncated and stalled inputs each get a clear error, leave no files and block no
 // other request.

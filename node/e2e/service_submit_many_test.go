@@ -61,7 +61,7 @@ var manyOptions = map[rune]string{
 	'G': `"group":"g","priority":99`,
 	'h': `"group":"h"`,
 	'p': `"group":"g","parallel":true`,
-	'L': `"data":"` + strings.Repeat("x", 20_000) + `"`,
+	'L': `"data":"` + strings.Repeat("x", 48_000) + `"`,
 	'A': `"args":["` + strings.Repeat("x", 3000) + `"]`,
 	'k': `"ack":"both"`,
 	'?': `"dealy":1`,

@@ -79,7 +79,7 @@ func (w *slowWalk) step() {
 	key := w.kind + pick(w.rng, "a", "b", "c")
 	switch step := w.rng.IntN(100); {
 	case step < 14:
-		w.submit(n, key, pick(w.rng, smallBlob, largeBlob, 3*largeBlob))
+		w.submit(n, key, pick(w.rng, smallBlob, mediumBlob, largeBlob))
 	case step < 17:
 		o := w.newMember(key)
 		o.RunAt = n.now().Add(pick(w.rng, startDelays[1:]...))

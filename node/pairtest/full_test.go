@@ -28,6 +28,7 @@ var (
 	rowsToRows   = workload{name: "inputs and outputs in rows", batch: 10, input: content.SmallBytes, output: kib}
 	filesToRows  = workload{name: "outputs in rows", batch: 1, input: 64 * kib, output: content.SmallBytes}
 	filesToFiles = workload{name: "outputs in files", batch: 1, input: 64 * kib, output: 32 * kib}
+	mediumToRows = workload{name: "medium inputs", batch: 1, input: mediumBlob, output: kib}
 	longJobs     = workload{name: "jobs that outlast a lease", batch: 1, input: 64, output: 64, outlastsLease: true}
 	chains       = workload{name: "chains of five steps", batch: 1, input: 50 * kib, output: 5 * kib, followUps: 4}
 )
@@ -69,14 +70,14 @@ var limitCases = []limitCase{
 	},
 	{
 		name: "the room for files", flag: "max-content-bytes", refusal: "raise --max-content-bytes",
-		workloads: []workload{filesToRows, filesToFiles},
+		workloads: []workload{filesToRows, filesToFiles, mediumToRows},
 		configure: func(b *backlog) {
 			b.setLimits(func(l *jobs.Limits) { l.ContentBytes = 2 * mib })
 		},
 	},
 	{
 		name: "the default room for files", refusal: "no room for",
-		workloads: []workload{filesToRows, filesToFiles},
+		workloads: []workload{filesToRows, filesToFiles, mediumToRows},
 		configure: func(b *backlog) {
 			b.setDisks(6*mib, 0)
 			b.shrinkWAL()
@@ -84,7 +85,7 @@ var limitCases = []limitCase{
 	},
 	{
 		name: "the peer's smaller room", flag: "max-content-bytes", refusal: "which stores a copy", needsPeer: true,
-		workloads: []workload{filesToRows, filesToFiles},
+		workloads: []workload{filesToRows, filesToFiles, mediumToRows},
 		configure: func(b *backlog) { b.y.cfg.Limits.ContentBytes = 2 * mib },
 	},
 	{
@@ -106,7 +107,7 @@ var limitCases = []limitCase{
 	},
 	{
 		name: "a client's share of files that are three quarters full", flag: "max-content-bytes", refusal: `client "ann"`,
-		workloads: []workload{filesToRows, filesToFiles},
+		workloads: []workload{filesToRows, filesToFiles, mediumToRows},
 		configure: func(b *backlog) {
 			b.owner = "ann"
 			b.setLimits(func(l *jobs.Limits) { l.ContentBytes = 8 * mib })
@@ -120,7 +121,7 @@ var limitCases = []limitCase{
 	},
 	{
 		name: "other files on three quarters of the disk", refusal: `client "ann"`,
-		workloads: []workload{filesToRows, filesToFiles},
+		workloads: []workload{filesToRows, filesToFiles, mediumToRows},
 		configure: func(b *backlog) {
 			b.owner = "ann"
 			b.setDisks(24*mib, 18*mib)

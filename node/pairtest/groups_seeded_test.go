@@ -137,7 +137,7 @@ func (w *groupWalk) newMember(key string) jobs.Order {
 
 func (w *groupWalk) submitBatch(n *virtualNode, firstInput int, batch ...jobs.Order) {
 	for i, out := range n.submitMembers(firstInput, batch...) {
-		output := w.newOutput(batch[i], pick(w.rng, smallBlob, largeBlob, 4*largeBlob))
+		output := w.newOutput(batch[i], pick(w.rng, smallBlob, mediumBlob, largeBlob))
 		w.members = append(w.members, &groupMember{Order: batch[i], output: output, at: n, isOnBoth: out.Durability.Both, notBefore: batch[i].RunAt})
 	}
 }

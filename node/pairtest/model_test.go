@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	largeBlob = content.SmallBytes + 1 // a file, which is fetched beside the feed
-	smallBlob = 100                    // stored and replicated with its row
-	leaseTTL  = 3 * time.Second
+	largeBlob  = content.MediumBytes + 1 // a file, which is fetched beside the feed
+	mediumBlob = 20_000                  // as an input, like smallBlob within a limit; otherwise a file
+	smallBlob  = 100                     // stored and replicated with its row
+	leaseTTL   = 3 * time.Second
 )
 
 // programJob is the clients' record of a job. Each job has a separate kind.
@@ -240,8 +241,8 @@ func (p *virtualPair) checkFiles() {
 			if blob := j.neededBlob(row); len(blob) >= largeBlob {
 				got, err := os.ReadFile(n.blobPath(blob))
 				p.require(err == nil && bytes.Equal(got, blob), "%s is %s at %s without its file", j, row.Rank, n)
-				allowed[n.blobPath(blob)] = true
 			}
+			allowed[n.blobPath(j.neededBlob(row))] = true
 			if row.Rank == jobs.Failed && !row.Purged || n.store.Replica.Parked(j.id) {
 				allowed[n.blobPath(j.input)] = true
 			}

@@ -10,21 +10,27 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
 
 // scanCounter is a log that counts the scans which follow a purge.
-type scanCounter struct{ atomic.Int64 }
+type scanCounter struct {
+	atomic.Int64
+	pages atomic.Int64 // of the last scan
+}
 
 func (c *scanCounter) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("erased purged jobs from unused space")) {
+	if _, pages, ok := bytes.Cut(line, []byte(`"erased purged jobs from unused space" pages=`)); ok {
 		c.Add(1)
+		c.pages.Store(jobstest.Must(strconv.ParseInt(string(bytes.TrimSpace(pages)), 10, 64)))
 	}
 	return len(line), nil
 }
@@ -85,8 +91,8 @@ func TestPurge_inBulkScansOnceAtEachNodeAndErasesAll(t *testing.T) {
 	runCountingScans(t, func(p *virtualPair, atX, atY *scanCounter) {
 		const count = 1100 // three pages of an action
 		p.x.submitMarked("gone", "secret", count-3, smallBlob)
-		p.x.submitMarked("gone", "secret", 3, 20_000)
-		p.x.submitMarked("kept", "public", 3, 20_000)
+		p.x.submitMarked("gone", "secret", 3, mediumBlob)
+		p.x.submitMarked("kept", "public", 3, mediumBlob)
 
 		a, err := p.x.client.Act(p.ctx, api.ActionRequest{Do: api.DoPurge, Filter: &api.JobFilter{Kind: "gone"}}, nil)
 		p.must(err)

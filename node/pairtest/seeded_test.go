@@ -137,7 +137,7 @@ func (w *randomWalk) randomBlob() []byte {
 	if len(w.own) > 0 && w.rng.IntN(4) == 0 {
 		return pick(w.rng, w.own...).input
 	}
-	return w.newBlob(pick(w.rng, smallBlob, largeBlob, largeBlob))
+	return w.newBlob(pick(w.rng, smallBlob, mediumBlob, largeBlob))
 }
 
 // submitBesideWorkers submits j. With w.hasIdleWorkers, a worker already waits for it at each node.

@@ -4,7 +4,8 @@
 Each measurement starts new servers on loopback, in a temporary directory. Every server syncs
 each commit, and handlers do nothing unless the part says so. Inputs are distinct JSON objects of
 200 bytes. All libraries read them from one file; "workmanager bench small" generates its own, of
-the same shape.
+the same shape. With --size, a part has fewer jobs if their inputs would exceed 120 MB (times
+--scale), and each further size is also compared with the first.
 
 A drain ends when the server has every completion. Redis runs with "appendfsync always", and
 PostgreSQL with its defaults. Celery has two prefork processes, a prefetch of 50 and acks_late,
@@ -45,7 +46,9 @@ from sides import CLIENT_CPU, HERE, PEERS, SERVER_CPU, Build, Figures, Part, Too
 
 ROOT = HERE.parents[1]
 CHECKOUT = "checkout"  # the name of the side that the working tree builds
-INPUT_BYTES = 200
+MIN_SIZE = 100
+MAX_SIZE = 1_000_000
+MAX_PART_BYTES = 120e6  # of all inputs of a part; Node.js reads them into one string
 MAX_SCALE = 20  # as in "bench small"
 TIME_LIMIT = 600  # seconds for one measurement, up to --scale 1
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -67,7 +70,9 @@ def list_parts() -> Iterator[Part]:
     yield submit
     yield replace(submit, name="js-submit-pair", nodes=2, summary="js-submit on a pair; Redis waits for a replica")
     yield js("js-single", workload="single", jobs=2000, warm_up=2000, summary="one submit at a time, mean")
-    yield js("js-batch", workload="batch", jobs=50_000, summary="submitMany or addBulk of 500, four at a time")
+    batch = js("js-batch", workload="batch", jobs=50_000, summary="submitMany or addBulk of 500, four at a time")
+    yield batch
+    yield on_pair(batch)
     latency = js("js-latency", workload="latency", jobs=200, warm_up=100, summary="from submit to start, median")
     yield latency
     yield on_pair(latency)
@@ -114,6 +119,14 @@ def list_parts() -> Iterator[Part]:
     yield Part("groups", "go", "groups", 100_000, "drain in groups of ten", baseline="ungrouped")
 
 
+def with_sizes(part: Part, sizes: list[int]) -> Iterator[Part]:
+    """Yield the part once for each size of inputs."""
+    for size in sizes:
+        fitting = part.scaled(min(MAX_PART_BYTES / size / (part.warm_up + part.jobs), 1))
+        baseline = f"{part.name}@{sizes[0]}" if size != sizes[0] else f"{part.baseline}@{size}"
+        yield replace(fitting, name=f"{part.name}@{size}", size=size, baseline=baseline)
+
+
 def describe(part: Part) -> str:
     size = f"{part.jobs:,} jobs"
     if part.warm_up:
@@ -134,6 +147,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Part]]:
     add("parts", nargs="*", metavar="PART", help="a name, or a pattern such as 'js-*' (default: all)")
     add("--rounds", type=int, default=9, metavar="N", help="measure each side N times (default: 9)")
     add("--scale", type=float, default=1, metavar="FACTOR", help="multiply the numbers of jobs by FACTOR")
+    add("--size", type=int, action="append", default=[], metavar="BYTES", help="use inputs of BYTES; repeatable")
     add("--commit", action="append", default=[], help="also measure this commit's binary and clients; repeatable")
     add("--no-peers", action="store_true", help="leave out BullMQ, Celery on Redis, arq and River")
     add("--binary", type=Path, metavar="FILE", help="use FILE instead of building the checkout")
@@ -143,6 +157,8 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Part]]:
         parser.error(f"--rounds must be at least 1: {args.rounds} given")
     if not 0 < args.scale <= MAX_SCALE:
         parser.error(f"--scale must be above 0 and at most {MAX_SCALE}: {args.scale:g} given")
+    if not all(MIN_SIZE <= size <= MAX_SIZE for size in args.size):
+        parser.error(f"--size must be from {MIN_SIZE} to {MAX_SIZE}: {args.size} given")
     names = set()
     for pattern in args.parts or ["*"]:
         matches = fnmatch.filter([part.name for part in parts], pattern)
@@ -151,7 +167,12 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Part]]:
         names.update(matches)
     if args.no_peers:
         parts = [replace(part, peers=()) for part in parts]
-    return args, [part.scaled(args.scale) for part in parts if part.name in names]
+    parts = [part for part in parts if part.name in names]
+    if args.size:
+        if any(part.language == "go" for part in parts):
+            parser.error("--size applies only to the parts with js-, py- or celery-; name those")
+        parts = [sized for part in parts for sized in with_sizes(part, args.size)]
+    return args, [part.scaled(args.scale) for part in parts]
 
 
 def find_program(name: str, debian: str, conda: str, more_path: str = "") -> str:
@@ -192,12 +213,12 @@ def build_commit(scratch: Scratch, commit: str) -> Build:
     return Build(build_go(scratch, source, name), source / "web/clients")
 
 
-def write_inputs(file: Path, count: int) -> None:
+def write_inputs(file: Path, count: int, size: int) -> None:
     source = random.Random(1)
     with file.open("w") as lines:
         for serial in range(count):
-            start = f'{{"n":"{serial:012d}","pad":"{source.randbytes(INPUT_BYTES // 2).hex()}'
-            lines.write(start[: INPUT_BYTES - 2] + '"}\n')
+            start = f'{{"n":"{serial:012d}","pad":"{source.randbytes(size // 2).hex()}'
+            lines.write(start[: size - 2] + '"}\n')
 
 
 def prepare_tools(scratch: Scratch, parts: list[Part], scale: float) -> Tools:
@@ -232,7 +253,10 @@ def prepare_tools(scratch: Scratch, parts: list[Part], scale: float) -> Tools:
     if "py" in languages:
         versions.append(scratch.run([tools.python, "--version"]))
     print(", ".join(versions), flush=True)
-    write_inputs(tools.inputs, max(part.warm_up + part.jobs for part in parts))
+    tools.inputs.mkdir()
+    for size in {part.size for part in parts}:
+        count = max(part.warm_up + part.jobs for part in parts if part.size == size)
+        write_inputs(tools.inputs / str(size), count, size)
     return tools
 
 

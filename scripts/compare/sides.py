@@ -23,6 +23,7 @@ HERE = Path(__file__).resolve().parent
 Figures = dict[str, float]  # by the heading of their column
 CLIENT_CPU = "client CPU µs/job"
 SERVER_CPU = "server CPU µs/job"
+DEFAULT_SIZE = 200
 
 
 @dataclass(frozen=True)
@@ -35,6 +36,7 @@ class Part:
     jobs: int
     summary: str
     warm_up: int = 0  # jobs before the measured ones
+    size: int = DEFAULT_SIZE  # bytes of each input
     peers: tuple[str, ...] = ()
     nodes: int = 1
     transport: Literal["plain", "tls"] = "plain"
@@ -66,7 +68,7 @@ class Build:
 class Tools:
     """What the selected parts need. Other fields keep their defaults."""
 
-    inputs: Path  # one JSON input per line
+    inputs: Path  # has a file for each size, with one JSON input per line
     scale: float
     python: str
     arq_python: str = ""  # arq needs an older redis-py than Celery has; our side of its part runs here too
@@ -164,7 +166,8 @@ class _Library:
         return _time_drain(part, worker, self.servers, self.count_completed)
 
     def _command(self, scratch: Scratch, tools: Tools, part: Part) -> Command:
-        settings = {"library": self.name, "path": self.path, "inputs": str(tools.inputs), **self.access, **vars(part)}
+        inputs = tools.inputs / str(part.size)
+        settings = {"library": self.name, "path": self.path, "inputs": str(inputs), **self.access, **vars(part)}
         file = scratch.dir / f"{part.workload}.json"
         file.write_text(json.dumps(settings))
         if part.language == "py":
@@ -252,7 +255,7 @@ def measure_arq(_: Build, scratch: Scratch, tools: Tools, part: Part) -> Figures
 
 def measure_river(_: Build, scratch: Scratch, tools: Tools, part: Part) -> Figures:
     postgres = Postgres(scratch, tools.postgres)
-    command = [tools.river, part.workload, part.jobs, postgres.url, tools.inputs]
+    command = [tools.river, part.workload, part.jobs, postgres.url, tools.inputs / str(part.size)]
     figures = _run_load(scratch, part, command, [postgres.process])
     if part.workload != "waiting":
         return figures

@@ -15,7 +15,7 @@ import (
 // preserves the earlier meaning.
 const (
 	ProtoMin = 1
-	ProtoMax = jobs.ProtoHeaders
+	ProtoMax = jobs.ProtoInputs
 )
 
 // Identity identifies a node in every request and reply.

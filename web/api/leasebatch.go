@@ -7,8 +7,8 @@ const (
 	MaxBatchJobs  = 256  // jobs leased by one request
 	MaxLeaseKinds = 64   // kinds in the path of one lease request
 	MaxRenewals   = 1000 // renewals in one request
-	// MaxInlineBytes is the size of the largest input in a LeaseBatch.
-	MaxInlineBytes = 4 << 10
+	// MaxInlineBytes is the size of the largest input in a LeaseBatch. A batch of many such inputs omits some.
+	MaxInlineBytes = 32 << 10
 )
 
 // LeaseBatch is the response to POST /v1/work with the query parameter "jobs".

@@ -1990,7 +1990,7 @@ const MAX_BATCH_LINES = 256;
 const MAX_BATCH_BYTES = 512 << 10; // half of nginx's default limit
 const BATCHES_IN_FLIGHT = 2;
 const MIN_SPLIT_LINES = 12; // fewer submits are not worth a request of their own
-const MAX_GATHERED_INPUT = 16 << 10;
+const MAX_GATHERED_INPUT = 32 << 10;
 const MAX_GATHERED_OPTIONS = 2 << 10;
 
 const NDJSON = { "Content-Type": "application/x-ndjson" };

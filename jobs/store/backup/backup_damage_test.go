@@ -44,7 +44,7 @@ func (b sampleBlob) loss(reason string) string {
 // sampleBlobs has a small and a large blob of each role, and a large input that two jobs share.
 var sampleBlobs = func() (all []sampleBlob) {
 	rng := rand.NewChaCha8([32]byte{})
-	for _, size := range []int{200, 6000} {
+	for _, size := range []int{200, 40_000} {
 		for _, role := range []string{"output", "file", "input"} {
 			data := make([]byte, size)
 			_, _ = rng.Read(data) // never fails

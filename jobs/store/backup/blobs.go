@@ -23,14 +23,14 @@ import (
 
 // In a backup, the blob files follow the database in ascending order of hash, each after a header with SHA-512 and
 // size. Missing and damaged blobs are left out, and count as lost after a restore. The SQL table "names" lists the
-// references from jobs to blobs. Blobs up to content.SmallBytes are inside the database. Hard links keep the files
+// references from jobs to blobs. Small blobs and some medium ones are inside the database. Hard links keep the files
 // from vanishing during the backup; see links.go.
 
 const blobHeaderBytes = len(jobs.Value{}) + 8
 
 // blobFilesInOrderSQL lists the blobs that follow the database in a complete backup. DISTINCT would
 // need a temporary file, for which a container may have no writable directory.
-const blobFilesInOrderSQL = `SELECT sum, size FROM names WHERE size > ? GROUP BY sum ORDER BY sum`
+const blobFilesInOrderSQL = `SELECT sum, size FROM names WHERE ` + store.IsFileSQL + ` GROUP BY sum ORDER BY sum`
 
 // IncompleteError reports that a backup was written without the data that the disk has lost.
 type IncompleteError struct {

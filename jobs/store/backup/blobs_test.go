@@ -32,11 +32,11 @@ func taskID(client byte, i int) (id jobs.ID) {
 	return id
 }
 
-// inputOf returns the input of a job of taskLoad. There are 256 inputs of up to 25 KB, so jobs
+// inputOf returns the input of a job of taskLoad. There are 256 inputs of up to 51 KB, so jobs
 // share them, and the same blob is deleted and created repeatedly.
 func inputOf(id jobs.ID) []byte {
 	n := sha512.Sum512(id[:])[0]
-	return bytes.Repeat([]byte{n}, 100*int(n))
+	return bytes.Repeat([]byte{n}, 200*int(n))
 }
 
 // attachedFile returns the file attached to a job of taskLoad.
@@ -122,7 +122,7 @@ func checkRestored(t *testing.T, dir string, clients, most int) (found, files in
 		if got := storetest.ReadFile(t, f, err); !bytes.Equal(got, want) {
 			t.Fatalf("job %v has a blob of %d bytes, want %d", id, len(got), len(want))
 		}
-		if len(want) > content.SmallBytes {
+		if len(want) > content.MediumBytes {
 			needed[sha512.Sum512(want)] = true
 		}
 	}
@@ -151,7 +151,7 @@ func checkRestored(t *testing.T, dir string, clients, most int) (found, files in
 					t.Fatalf("the file of job %v: %v", id, err)
 				}
 				held.Release()
-				if len(came) > content.SmallBytes {
+				if len(came) > content.SmallBytes { // HoldContent has made a file of a medium one
 					needed[held.Content().Sum] = true
 				}
 			}
@@ -231,7 +231,7 @@ func TestCreate_reportsLostBlobsAndKeepsTheRest(t *testing.T) {
 	s := storetest.Open(t, dir, store.Options{})
 	contents := make([][]byte, 6)
 	for i := range contents {
-		contents[i] = bytes.Repeat([]byte{byte(i)}, 5000+i)
+		contents[i] = bytes.Repeat([]byte{byte(i)}, 40_000+i)
 		submit(t, s, byte(i), contents[i%5]) // jobs 0 and 5 share an input
 	}
 	leased, err := s.Leases.LeaseJob(t.Context(), jobs.ID{0}, "w", time.Hour)

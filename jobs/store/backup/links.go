@@ -20,14 +20,14 @@ import (
 // A node deletes a blob file (a job's input or output) when the last reference in the SQL table "names" is gone. So a
 // backup hard-links the files of a database snapshot (a read transaction) into a directory, locked while the backup
 // runs. If the backup is killed, the next backup or the next start of the node deletes the directory. In the SQL, sum
-// is a blob's hash, n a job, and lseq a job's position in commit order. Blobs up to content.SmallBytes have no file.
+// is a blob's hash, n a job, and lseq a job's position in commit order.
 
 const (
 	// maxSnapshots bounds the attempts to get a snapshot whose blob files all exist.
 	maxSnapshots = 1000
 
-	// blobFilesSQL lists the blob files, each with a referencing job.
-	blobFilesSQL = `SELECT sum, min(n) FROM src.names WHERE size > ? GROUP BY sum`
+	// blobFilesSQL lists the blob files, each with a referencing job. See store.IsFileSQL.
+	blobFilesSQL = `SELECT sum, min(n) FROM src.names WHERE size > ? AND sum NOT IN (SELECT sum FROM src.contents) GROUP BY sum`
 	// newFilesSQL lists the blobs of recently changed jobs, which tend to be deleted soonest.
 	newFilesSQL = `
 SELECT CASE WHEN t.input_size > ?2 THEN t.input END, CASE WHEN t.output_size > ?2 THEN t.output END, t.files

@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs/content"
 	"workmanager/jobs/disk"
 	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -277,7 +278,7 @@ const (
 SELECT (SELECT v FROM meta WHERE k = 'node'), (SELECT v FROM meta WHERE k = 'store_id'),
 	(c.page_count - f.freelist_count) * p.page_size, EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'names')
 FROM pragma_page_count AS c, pragma_freelist_count AS f, pragma_page_size AS p`
-	blobTotalsSQL = `SELECT count(*), coalesce(sum(size), 0) FROM (SELECT size FROM names WHERE size > ? GROUP BY sum)`
+	blobTotalsSQL = `SELECT count(*), coalesce(sum(size), 0) FROM (SELECT size FROM names WHERE ` + store.IsFileSQL + ` GROUP BY sum)`
 )
 
 func describeDatabase(ctx context.Context, db *sql.DB) (d databaseInfo, err error) {

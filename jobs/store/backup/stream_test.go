@@ -37,7 +37,7 @@ func blobPath(dir string, data []byte) string {
 func streamOf(tb testing.TB) (whole []byte, starts []int) {
 	dir := storetest.FastDir(tb)
 	var out bytes.Buffer
-	if err := inputs(dir, 5, 6000); err != nil {
+	if err := inputs(dir, 5, 40_000); err != nil {
 		tb.Fatal(err)
 	}
 	info, err := backup.Stream(tb.Context(), dir, &out, firstBackupDay)
@@ -45,7 +45,7 @@ func streamOf(tb testing.TB) (whole []byte, starts []int) {
 		tb.Fatal(err)
 	}
 	for i := range 6 {
-		starts = append(starts, int(info.Bytes)-(5-i)*(blobHeaderBytes+6000))
+		starts = append(starts, int(info.Bytes)-(5-i)*(blobHeaderBytes+40_000))
 	}
 	return out.Bytes(), starts
 }
@@ -81,7 +81,7 @@ func TestStream_hasTheBytesOfAFileAndRestores(t *testing.T) {
 		},
 		"lost_blobs": func() string {
 			dir := sampleStore(t)
-			jobstest.Check(t, os.Remove(blobPath(dir, sampleBlobs[3].data)), os.WriteFile(blobPath(dir, sampleBlobs[4].data), large[:6000], 0o600))
+			jobstest.Check(t, os.Remove(blobPath(dir, sampleBlobs[3].data)), os.WriteFile(blobPath(dir, sampleBlobs[4].data), large[:40_000], 0o600))
 			return dir
 		},
 	} {
@@ -245,11 +245,11 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 func TestStream_keepsBlobsThatTheNodeDeletesMeanwhile(t *testing.T) {
 	dir := storetest.FastDir(t)
 	s := storetest.Open(t, dir, store.Options{})
-	submit(t, s, 1, numbered(1, 6000))
+	submit(t, s, 1, numbered(1, 40_000))
 	var out bytes.Buffer
 	purging := writerFunc(func(p []byte) (int, error) {
 		_, err := s.JobTable.Record(t.Context(), []store.Fact{{ID: jobs.ID{1}, Apply: storetest.Purge}})
-		jobstest.Check(t, err, os.RemoveAll(blobPath(dir, numbered(1, 6000))))
+		jobstest.Check(t, err, os.RemoveAll(blobPath(dir, numbered(1, 40_000))))
 		return out.Write(p)
 	})
 	_, err := backup.Stream(t.Context(), dir, purging, time.Now())

@@ -387,7 +387,7 @@ class ModeTest(NodeTest):
     def test_first_ten_jobs_of_each_attempt_are_follow_ups(self):
         def handler(_):
             client.submit(kind)
-            client.submit_many(8 * [{"kind": kind}] + [{"kind": kind, "data": "x" * 20_000}])
+            client.submit_many(8 * [{"kind": kind}] + [{"kind": kind, "data": "x" * 40_000}])
             client.submit(kind)
 
         def bulk_handler(_):
@@ -1293,7 +1293,7 @@ class GatheringTest(NodeTest):
             {"priority": 10},
             {"delay": "soon"},
             {"key": "a b"},
-            {"data": "x" * 20_000},
+            {"data": "x" * 40_000},
             {"group": self.kind, "parallel": True},
             {"group": self.kind + "u", "unique": True, "delay": "1h", "key": "k"},
             {"group": ""},

@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store"
 )
 
@@ -325,7 +326,7 @@ func (h *heldBlob) Release() {
 	}
 }
 
-func (s *memStore) upload(b []byte) (jobs.Upload, error) {
+func (s *memStore) upload(b []byte, _ space.Purpose) (jobs.Upload, error) {
 	c := blobOf(b)
 	if err := s.checkOpen(); err != nil {
 		return nil, err

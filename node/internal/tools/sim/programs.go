@@ -191,7 +191,7 @@ func (w *programWorld) tick(us int64) {
 func (w *programWorld) blob(k int) []byte {
 	size := 4 + k%5
 	if w.cfg.SQLite {
-		size += k % 5 * 2100 // vary the size, so that the store keeps some blobs in the database and some in files
+		size += [...]int{0, 2100, 4200, 20_000, 33_000}[k%5] // small, medium and large blobs
 	}
 	b := make([]byte, size)
 	binary.LittleEndian.PutUint32(b, uint32(k))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"workmanager/jobs"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store"
 	peersync "workmanager/sync"
 )
@@ -63,7 +64,7 @@ func (w *programWorld) submit(n *programNode) {
 	}()
 
 	for i, c := range j.inputs {
-		u, err := n.rows.upload(c)
+		u, err := n.rows.upload(c, space.NewJob)
 		if err != nil {
 			w.violate("submit", j, "%v: %v", n, err)
 		}
@@ -185,7 +186,7 @@ func (w *programWorld) complete(n *programNode) {
 }
 
 func (w *programWorld) completeJob(n *programNode, j *programJob) {
-	u, err := n.rows.upload(j.unique[w.rng.IntN(2)])
+	u, err := n.rows.upload(j.unique[w.rng.IntN(2)], space.Output)
 	if err != nil {
 		w.violate("give", j, "%v: %v", n, err)
 	}
@@ -257,7 +258,7 @@ func (w *programWorld) retry(n *programNode) {
 	if w.chance(0.7) {
 		var held []jobs.Upload
 		for _, b := range j.inputs {
-			u, err := n.rows.upload(b)
+			u, err := n.rows.upload(b, space.NewJob)
 			n.check("retry", err)
 			defer u.Release()
 			held = append(held, u)

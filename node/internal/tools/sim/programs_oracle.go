@@ -198,7 +198,7 @@ func (w *programWorld) checkPurged(n *programNode, j *programJob) {
 		w.violate("purge", j, "not purged at %v, or still parked", n)
 	}
 	for _, b := range j.unique {
-		if n.rows.file(blobOf(b)) != nil {
+		if c := blobOf(b); n.rows.file(c) != nil || n.rows.isInline(c) {
 			w.violate("purge", j, "purged, but %v still has its bytes", n)
 		}
 	}

@@ -3,15 +3,18 @@ package sim
 import (
 	"bytes"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
+	"workmanager/jobs/space"
 	"workmanager/jobs/store"
 	peersync "workmanager/sync"
 )
@@ -33,9 +36,11 @@ type programStore interface {
 	// stepWorker performs a simulated worker's next action on the job's lease.
 	stepWorker(n *programNode, j *programJob)
 	// upload stores a blob, protected from deletion until Release.
-	upload(b []byte) (jobs.Upload, error)
+	upload(b []byte, p space.Purpose) (jobs.Upload, error)
 	complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error)
 	has(c jobs.Content) bool
+	// isInline reports whether the database stores a blob by its hash.
+	isInline(c jobs.Content) bool
 	// countOrphans returns the number of stored blobs whose hashes are not keys of the map.
 	countOrphans(referenced map[jobs.Value]int64) int64
 	// cachesInputs reports whether the store may keep a failed job's inputs for a retry.
@@ -80,6 +85,7 @@ func (s *memStore) parked(id jobs.ID) *jobs.Row {
 
 func (s *memStore) file(c jobs.Content) []byte { return s.d.files[c.Sum] }
 func (s *memStore) has(c jobs.Content) bool    { return s.file(c) != nil }
+func (s *memStore) isInline(jobs.Content) bool { return false }
 func (s *memStore) countOrphans(referenced map[jobs.Value]int64) (n int64) {
 	for sum := range s.d.files {
 		if _, ok := referenced[sum]; !ok {
@@ -162,8 +168,8 @@ type fileProgramStore struct {
 	dir string
 }
 
-func (s *fileProgramStore) upload(b []byte) (jobs.Upload, error) {
-	return s.Upload(ctx, bytes.NewReader(b), 1<<20)
+func (s *fileProgramStore) upload(b []byte, p space.Purpose) (jobs.Upload, error) {
+	return s.Upload(space.WithPurpose(ctx, p), bytes.NewReader(b), 1<<20)
 }
 
 func (s *fileProgramStore) complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error) {
@@ -188,7 +194,25 @@ func (s *fileProgramStore) complete(id jobs.ID, output jobs.Upload) (jobs.Outcom
 func (s *fileProgramStore) cachesInputs() bool { return true }
 
 func (s *fileProgramStore) has(c jobs.Content) bool {
-	return c.Size <= content.SmallBytes || s.file(c) != nil // small blobs are in the database
+	return c.Size <= content.SmallBytes || s.file(c) != nil || s.isInline(c) // small blobs are in the database
+}
+
+func (s *fileProgramStore) isInline(c jobs.Content) bool {
+	return slices.Contains(s.inlineSums(), c.Sum)
+}
+
+// inlineSums returns the hashes of the medium blobs in the database.
+func (s *fileProgramStore) inlineSums() (sums []jobs.Value) {
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(s.dir, "workmanager.db")+"?mode=ro")
+	must(err)
+	defer db.Close()
+
+	var all []byte
+	must(db.QueryRow(`SELECT unhex(group_concat(hex(sum), '')) FROM contents WHERE length(bytes) > ?`, content.SmallBytes).Scan(&all))
+	for sum := range slices.Chunk(all, len(jobs.Value{})) {
+		sums = append(sums, jobs.Value(sum))
+	}
+	return sums
 }
 
 func (s *fileProgramStore) file(c jobs.Content) []byte {
@@ -206,6 +230,12 @@ func (s *fileProgramStore) parked(id jobs.ID) *jobs.Row {
 }
 
 func (s *fileProgramStore) countOrphans(referenced map[jobs.Value]int64) (n int64) {
+	for _, sum := range s.inlineSums() {
+		if referenced[sum] == 0 {
+			n++
+		}
+	}
+
 	err := filepath.WalkDir(filepath.Join(s.dir, "content"), func(_ string, f fs.DirEntry, err error) error {
 		if err != nil || f.IsDir() {
 			return err

@@ -7,6 +7,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/content"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/space"
 )
 
 // Guarantee: lost-disks, readers.
@@ -34,7 +35,7 @@ func TestResults_restoredOutputIsNotSkipped(t *testing.T) {
 			must(n.rows.SetPeer(ctx, "b", "", ""))
 			_, err := n.rows.Submit(ctx, []jobs.Order{{ID: id, Action: jobs.Action{Kind: "k"}}})
 			must(err)
-			output, err := n.rows.upload(bytes.Repeat([]byte("x"), content.SmallBytes+1))
+			output, err := n.rows.upload(bytes.Repeat([]byte("x"), content.SmallBytes+1), space.Output)
 			must(err)
 			blob := output.Content()
 			_, err = n.rows.complete(id, output)

@@ -27,7 +27,7 @@ _MAX_GATHERING_WAIT = 2 * _RESPONSE_TIMEOUT  # for a request in flight and the n
 _MAX_BATCH_LINES = 128
 _MAX_BATCH_BYTES = 512 << 10  # half of nginx's default limit
 _SUBMITS_IN_FLIGHT = 2  # requests; further calls are gathered
-_MAX_GATHERED_INPUT = 16 << 10
+_MAX_GATHERED_INPUT = 32 << 10
 _MAX_GATHERED_OPTIONS = 2 << 10
 
 _NDJSON = {"Content-Type": "application/x-ndjson"}

@@ -1,0 +1,2 @@
+-- The table contents may now hold inputs of up to 32 KiB, which a release with schema 11 would report as lost.
+-- Existing inputs remain files.
