@@ -30,7 +30,9 @@
 //	workers_choice.go              ranks them, so that a retry goes to another worker
 //	workers_explain.go             why a worker does not get a job
 //	workers_fleet.go               orders the fleet's workers, so that they are filled one after another
-//	workers_records.go             counts their consecutive failures, and names those that are set aside
+//	workers_records.go             enters their outcomes in records, and names those that are set aside
+//	workers_record_state.go        the states of a worker's record, and the events that change them
+//	workers_review.go              looks for the successes of other workers that confirm a throttle
 //	workers_throttle.go            gives only probes to a worker that keeps failing while others do not
 //	workers_suspects.go            isolates the jobs that may be crashing their workers
 //	workers_quarantine.go          ends the leases of quarantined workers

@@ -17,22 +17,12 @@ import (
 // A new name inherits nothing, or a replacement would idle beside last retries. So a restart that cures nothing fails a few
 // more attempts. Probes are jobs that have not failed yet, if there are any, so that those attempts are not the last.
 
+// Without a witness, a throttle lasts for twice the usual duration of a job: at least minPatience, and firstPatience if no
+// job of the kind has succeeded yet.
 const (
-	// minProbeInterval and maxProbeInterval bound the time from a failure to the next probe. The fleet's idle timeout
-	// beside a backlog must be longer, or it would replace a throttled worker again and again; see ec2.Plan.
-	minProbeInterval = time.Second
-	maxProbeInterval = time.Minute
-	// Unless another worker succeeds, a throttle lasts for twice the usual duration of a job: at least minPatience, and
-	// firstPatience if no job of the kind has succeeded yet.
 	minPatience   = time.Minute
 	firstPatience = 15 * time.Minute
 )
-
-// probeInterval doubles with each failed probe.
-func probeInterval(failedProbes int) time.Duration {
-	const maxDoublings = 10 // prevents an overflow
-	return min(minProbeInterval<<min(failedProbes, maxDoublings), maxProbeInterval)
-}
 
 // rivalsKey is the key under which a chooser caches the result of findRivals.
 type rivalsKey struct {
@@ -55,10 +45,11 @@ type declinedJob struct {
 
 func (d declinedJob) isExpired(now time.Time) bool { return now.Sub(d.at).Abs() >= minProbeInterval }
 
-// throttleOf reports whether a worker gets only probes of jobs like j, and returns a copy of its record if it is an outlier.
+// throttleOf reports whether a worker gets only probes of jobs like j, and returns a copy of its record unless it is
+// healthy. Such a worker is exempt once its throttle has lapsed, and while no rival does far better.
 func (c *chooser) throttleOf(ctx context.Context, worker string, j *store.ReadyJob) (r *record, isThrottled bool) {
 	ws := c.workers
-	r = ws.outlierRecord(recordKeyOf(worker, j.Owner, j.Kind, &j.Task))
+	r = ws.unhealthyRecord(recordKeyOf(worker, j.Owner, j.Kind, &j.Task))
 	if r == nil {
 		return nil, false
 	}
@@ -66,26 +57,26 @@ func (c *chooser) throttleOf(ctx context.Context, worker string, j *store.ReadyJ
 	// The jobs may be at fault, while the other workers are too busy to show it.
 	usualDuration := time.Duration(ws.taskTable.Kind(j.Kind).Seconds * float64(time.Second))
 	patience := max(cmp.Or(2*usualDuration, firstPatience), minPatience)
-	if r.evidence == unconfirmed && c.since(r.since) > patience {
+	if r.state == throttled && c.since(r.since) > patience {
 		return r, false
 	}
 
-	others := c.findRivals(ctx, worker, j, r.evidence)
+	others := c.findRivals(ctx, worker, j, r.state)
 	return r, others.exist && r.isOutlier(others.fewestFailures)
 }
 
-// outlierRecord returns a copy of a record that may justify a throttle, or nil.
-func (ws *Workers) outlierRecord(key recordKey) *record {
+// unhealthyRecord returns a copy of a record, or nil if the worker is healthy.
+func (ws *Workers) unhealthyRecord(key recordKey) *record {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if r := ws.records[key]; r.isOutlier(0) {
+	if r := ws.records[key]; !r.isHealthy() {
 		return new(*r)
 	}
 	return nil
 }
 
-// findRivals returns the rivals of a worker for jobs like j, given the evidence against it.
-func (c *chooser) findRivals(ctx context.Context, worker string, j *store.ReadyJob, e evidence) rivals {
+// findRivals returns the rivals of a worker for jobs like j, given the state of its record.
+func (c *chooser) findRivals(ctx context.Context, worker string, j *store.ReadyJob, state recordState) rivals {
 	// The peer's idle workers count only while they may still take the job. Otherwise both nodes could throttle theirs.
 	ws := c.workers
 	includePeer := c.since(laterTime(j.CreatedAt, j.Task.ReadyAt)) < activeWindow
@@ -97,7 +88,7 @@ func (c *chooser) findRivals(ctx context.Context, worker string, j *store.ReadyJ
 	// The failures of a submitter are not recorded, so it counts only after a success.
 	similar := &store.ReadyJob{Kind: j.Kind, Owner: j.Owner, Task: j.Task}
 	similar.Task.Tries = nil
-	found := rivals{exist: e != unconfirmed && c.bestSubmitter(similar) < rankFailing}
+	found := rivals{exist: state >= confirmed && c.bestSubmitter(similar) < rankFailing}
 
 	c.eachActiveWorker(ctx, similar, includePeer, func(other string) bool {
 		if other == worker {
@@ -132,7 +123,7 @@ func (c *chooser) judgeProbe(ctx context.Context, worker string, j *store.ReadyJ
 	switch {
 	case !isThrottled:
 		return notThrottled
-	case c.now.Before(r.probeAt):
+	case c.now.Before(r.probes.nextAt):
 		return noProbe
 	case isLastRetry(&j.Task) && c.now.Sub(r.failedAt) < maxDeferral: // after that long, the worker may have been repaired
 		return noProbe
@@ -148,10 +139,8 @@ func (c *chooser) recordDeclined(q *jobs.LeaseQuery, j *store.ReadyJob) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.declined[workerKey{j.Kind, q.Owner, q.Worker}] = declinedJob{j, c.now}
-
-	// Beside only last retries the worker fails no more, and would get many at once if its record had expired.
-	if r := ws.records[recordKeyOf(q.Worker, j.Owner, j.Kind, &j.Task)]; r != nil && r.evidence != unconfirmed {
-		r.at = c.now
+	if r := ws.records[recordKeyOf(q.Worker, j.Owner, j.Kind, &j.Task)]; r != nil {
+		r.onDecline(c.now)
 	}
 }
 
@@ -181,8 +170,7 @@ func (c *chooser) excludeThrottledKinds(ctx context.Context, q *jobs.LeaseQuery)
 	return true
 }
 
-// recordGrant notes that j is chosen for a request. A probe that outlasts the failed attempts is a good sign, so the next
-// one does not wait for its end, and the intervals restart.
+// recordGrant notes that j is chosen for a request.
 func (c *chooser) recordGrant(ctx context.Context, q *jobs.LeaseQuery, j *store.ReadyJob) {
 	_, isThrottled := c.throttleOf(ctx, q.Worker, j)
 
@@ -190,18 +178,13 @@ func (c *chooser) recordGrant(ctx context.Context, q *jobs.LeaseQuery, j *store.
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	delete(ws.declined, workerKey{j.Kind, q.Owner, q.Worker})
-	r := ws.records[recordKeyOf(q.Worker, j.Owner, j.Kind, &j.Task)]
-	if !r.isOutlier(0) {
-		return
-	}
-	if !isThrottled { // the others fail too, or have left
-		r.resetProbes()
-		return
-	}
 
-	if r.isProbing && ws.holders.running[q.Worker] > 0 { // without a lease, the probe's failure was reported to the peer
-		r.resetProbes()
+	r := ws.records[recordKeyOf(q.Worker, j.Owner, j.Kind, &j.Task)]
+	switch {
+	case r.isHealthy():
+	case isThrottled:
+		r.onProbe(c.now, ws.holders.running[q.Worker] > 0)
+	default:
+		r.onExemption()
 	}
-	r.isProbing = true
-	r.probeAt = c.now.Add(min(max(2*r.failsIn, minProbeInterval), maxProbeInterval))
 }

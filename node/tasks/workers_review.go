@@ -1,0 +1,105 @@
+package tasks
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// This file reviews the records periodically. For a throttled worker it looks for a witness: another worker's success
+// which shows that the jobs are not at fault.
+
+// reviewsPerStep bounds the queries of reviewRecords, and reviewSamples the jobs that each reads.
+const (
+	reviewsPerStep = 4
+	reviewSamples  = 50
+)
+
+// isWitness reports whether the success of a completed job confirms the streak of the record with this key.
+func isWitness(task *jobs.Task, key recordKey, s *streak) bool {
+	try := task.LastTry()
+	return try.Error == "" && try.Worker != key.worker && try.End().After(s.since)
+}
+
+// reviewRecords deletes the old records, and looks for the witnesses of a few others.
+func (ws *Workers) reviewRecords(ctx context.Context) error {
+	programs, err := ws.catalog.Programs(ctx)
+	if err != nil {
+		return err
+	}
+
+	for key, s := range ws.beginReview(programs) {
+		if err := ws.reviewStreak(ctx, key, &s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// beginReview deletes the old records, and returns a few streaks that lack a witness.
+func (ws *Workers) beginReview(programs jobs.Programs) map[recordKey]streak {
+	now, due := ws.now(), map[recordKey]streak{}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	maps.DeleteFunc(ws.declined, func(_ workerKey, d declinedJob) bool { return d.isExpired(now) })
+
+	for key, r := range ws.records { // in random order
+		if now.Sub(r.at).Abs() > recordTTL {
+			ws.recordUsage.Release(r.caller)
+			delete(ws.records, key)
+			continue
+		}
+		if r.isHealthy() {
+			continue
+		}
+
+		if p := programs.Serving(key.kind); p != nil {
+			r.onHandler(p.Kind())
+		}
+		if r.needsReview(now) && len(due) < reviewsPerStep {
+			r.onReview(now)
+			due[key] = r.streak
+		}
+	}
+	return due
+}
+
+// reviewStreak confirms a streak if it has a witness. It reads the store, because other workers may report to the peer.
+func (ws *Workers) reviewStreak(ctx context.Context, key recordKey, s *streak) error {
+	filter := jobs.Filter{Owner: key.owner, Kind: key.kind, Run: key.run}
+	completed, err := ws.browser.Latest(ctx, filter, jobs.StateCompleted, reviewSamples)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(completed, func(t jobs.Task) bool { return isWitness(&t, key, s) })
+	if i < 0 {
+		return nil
+	}
+
+	// With mostly bad inputs that worker fails often too, but perhaps at the peer, so that it has no record here.
+	failed, err := ws.browser.Latest(ctx, filter, jobs.StateFailed, reviewSamples)
+	if err != nil {
+		return err
+	}
+	other, failures := completed[i].LastTry().Worker, 0
+	for k := range failed {
+		if try := failed[k].LastTry(); try.Worker == other && try.End().After(s.since) {
+			failures++
+		}
+	}
+
+	ws.confirmStreak(key, s.since, failures)
+	return nil
+}
+
+// confirmStreak enters a witness, unless the streak that began at since has ended meanwhile.
+func (ws *Workers) confirmStreak(key recordKey, since time.Time, witnessFailures int) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if r := ws.records[key]; r != nil && r.since.Equal(since) {
+		r.onWitness(witnessFailures)
+	}
+}
