@@ -22,6 +22,9 @@ const firstIsolation = 30 * time.Second
 // LossHint ends the error of a job that has lost too many workers. Every idle Celery worker searches for it.
 const LossHint = "the job may be killing its worker"
 
+// slotsHint precedes LossHint if a lost worker had other jobs too. A worker inside an application cannot lower its slots.
+const slotsHint = "the workers may have too many slots for their memory"
+
 // The errors of a lost attempt. The loss that fails the job gets another error, which ends in LossHint.
 // RecentTries stops at that error, so a retry of the job counts losses from zero.
 const (
@@ -91,22 +94,26 @@ func (t Task) Isolation() time.Duration {
 // applyLossLimits sets the phase after a loss.
 func (t Task) applyLossLimits() Task {
 	losses, workers, lostAlone := 0, map[string]bool{}, map[string]bool{}
+	hints := LossHint
 	for _, try := range t.RecentTries() {
 		if !try.Lost || !t.mayBeCrash(try) {
 			continue
 		}
 		losses++
 		workers[try.Worker] = true
-		if !try.Shared {
+		if try.Shared {
+			hints = slotsHint + "; " + LossHint
+		} else {
 			lostAlone[try.Worker] = true
 		}
 	}
+
 	t.Phase = Over
 	switch last := &t.Tries[len(t.Tries)-1]; {
 	case len(lostAlone) >= MaxLost:
-		last.Error = fmt.Sprintf("%d workers were lost while running this job; %s", len(workers), LossHint)
+		last.Error = fmt.Sprintf("%d workers were lost while running this job; %s", len(workers), hints)
 	case losses >= MaxLostAttempts:
-		last.Error = fmt.Sprintf("%d attempts were lost, on %s; %s", losses, Plural(len(workers), "worker"), LossHint)
+		last.Error = fmt.Sprintf("%d attempts were lost, on %s; %s", losses, Plural(len(workers), "worker"), hints)
 	default:
 		t.Phase = Ready
 	}

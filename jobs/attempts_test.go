@@ -55,3 +55,19 @@ func TestLoseShared_countsOnlyTowardsTheLostAttempts(t *testing.T) {
 		t.Errorf("after the last loss: phase %d, and a retry has the isolation %v", task.Phase, task.Isolation())
 	}
 }
+
+func TestLose_namesTheSlotsOnlyIfAWorkerHadOtherJobs(t *testing.T) {
+	at := time.Unix(1e9, 0)
+	for want, loseFirst := range map[string]func(jobs.Task, time.Time) jobs.Task{
+		"10 attempts were lost, on 1 worker; the job may be killing its worker":                                                       jobs.Task.Lose,
+		"10 attempts were lost, on 1 worker; the workers may have too many slots for their memory; the job may be killing its worker": jobs.Task.LoseShared,
+	} {
+		task := loseFirst(jobs.Task{}.Lease("w", at, time.Second), at)
+		for range jobs.MaxLostAttempts - 1 {
+			task = task.Lease("w", at, time.Second).Lose(at)
+		}
+		if got := task.LastTry().Error; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"workmanager/jobs/jobstest"
@@ -37,7 +38,11 @@ func memoryCgroup(t *testing.T, limit string) string {
 	return group
 }
 
-// This test is not parallel, since the workers of other tests would see its kills in the machine's counter.
+// exhaustMemory is a shell command that the kernel kills in the cgroup $GROUP, whose limit must be below 100 MiB.
+const exhaustMemory = `sh -c 'echo $$ >"$0/cgroup.procs" && exec python3 -c "held = b\"x\" * (100 << 20)"' "$GROUP"`
+
+// The tests in this file are not parallel, since a worker that has no cgroup would see their kills in the machine's counter.
+
 func TestWorker_usesFewerSlotsAfterARealOOMKill(t *testing.T) {
 	tier.Long(t)
 	harness.Need(t, false, "python3")
@@ -66,5 +71,56 @@ print("ok", end="")
 	harness.WriteText(t, gate, "")
 	for _, id := range []string{small, first, second} {
 		n.AwaitOutput(id, "ok")
+	}
+}
+
+func TestWorker_killInAJobsOwnCgroupCostsNoSlot(t *testing.T) {
+	tier.Long(t)
+	harness.Need(t, false, "python3")
+	own, container := memoryCgroup(t, "900M"), memoryCgroup(t, "30M")
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	w := harness.Launch(t, "worker", "sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, own,
+		harness.Binary, "worker", "--kind", "hold=sleep 600", "--kind", fmt.Sprintf("x=GROUP='%s'; %s", container, exhaustMemory),
+		"--node", n.URL(""), "--cores", "2", "--log-format", "text")
+
+	n.AwaitJob(n.Submit("hold", ""), "running", func(j api.Job) bool { return j.State == "leased" })
+	n.AwaitJob(n.SubmitWith("x", "retries=0", ""), "failed", func(j api.Job) bool { return j.State == "failed" })
+	w.Signal(syscall.SIGTERM)
+	w.Wait(harness.DownTimeout)
+
+	if control := harness.ReadText(t, container, "memory.oom_control"); !strings.Contains(control, "oom_kill 1") {
+		t.Fatalf("the kernel has not killed the job:\n%s", control)
+	}
+	if log := w.Log.String(); strings.Contains(log, "out of memory") {
+		t.Errorf("the kill has cost a slot:\n%s", log)
+	}
+}
+
+// Cgroup v1 has no memory.oom.group. So the worker gets such a file in its own mount namespace, and the test kills it.
+func TestWorker_halvesItsSlotsAfterAKillInAPod(t *testing.T) {
+	tier.Long(t)
+	harness.Need(t, true, "unshare", "mount", "python3")
+	group, shm := memoryCgroup(t, "30M"), t.TempDir()
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	const container = `mount --bind "$0" /dev/shm && mount -t tmpfs -o size=1m tmpfs /sys/fs/cgroup/memory &&
+echo 1 >/sys/fs/cgroup/memory/memory.oom.group && exec "$@"`
+	start := func(input string) *harness.Process {
+		w := harness.Launch(t, "worker", "unshare", "--mount", "sh", "-c", container, shm,
+			harness.Binary, "worker", "--kind", "x=cat", "--name", "pod", "--node", n.URL(""), "--cores", "4", "--log-format", "text")
+		n.AwaitOutput(n.Submit("x", input), input)
+		return w
+	}
+
+	w := start("first")
+	harness.OutputIn(t, ".", `GROUP=$1; ! `+exhaustMemory, group)
+	w.Signal(syscall.SIGKILL)
+	w.Wait(harness.DownTimeout)
+
+	w = start("second")
+	w.AwaitText("slots=2 for=15m")
+	w.Signal(syscall.SIGTERM)
+	w.Wait(harness.DownTimeout)
+	if left, err := os.ReadDir(shm); len(left) > 0 || err != nil {
+		t.Errorf("got %v in /dev/shm (%v), want nothing after an exit", left, err)
 	}
 }

@@ -10,6 +10,7 @@
 //	registered.go     Registered, and the choice of a sandbox
 //	scheduler.go      assigns cores and memory to jobs
 //	oom.go            withholds a slot after a job was killed for lack of memory
+//	oom_group.go      halves the slots after the worker itself was killed with its jobs
 //	lease.go          Drive; workerlease.go batches renewals and reports
 //	job.go            runs one job: its command, environment and exit code
 //	snooze.go         the time for which a program snoozes its job

@@ -46,8 +46,8 @@ func (c *oomCounter) recent() int64 {
 // oomWatch withholds the slot of a job that the kernel kills because the worker's jobs do not fit in memory together.
 // Otherwise the next job would take that slot, and get another job killed.
 //
-// The counter covers the whole machine. So a job that reaches the limit of a cgroup that it has made for itself, as with
-// "docker run --memory", also costs a slot.
+// The counter covers only the worker's cgroup. So a job that reaches the limit of a cgroup that it has made for itself, as
+// with "docker run --memory", costs no slot.
 type oomWatch struct {
 	worker      *programWorker
 	job         *client.Taken

@@ -120,6 +120,13 @@ func (s *scheduler) withhold(t *reservation, crash *exec.Crash) (remaining int, 
 	return remaining, true
 }
 
+// withholdCores leaves cores unused until restore is called with crash.
+func (s *scheduler) withholdCores(crash *exec.Crash, cores int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.withheld[crash] = cores
+}
+
 // restore returns to use the cores that are withheld because of crash, if any.
 func (s *scheduler) restore(crash *exec.Crash) {
 	s.mu.Lock()

@@ -52,7 +52,7 @@ type Options struct {
 	// SnoozeExit, if not 0, is the exit code with which a program snoozes its job.
 	SnoozeExit int
 
-	oomKills func() int64 // for tests; replaces exec.OOMKills
+	oomKills func() int64 // for tests; replaces exec.OOMKiller.Kills
 }
 
 // Work runs jobs of the given kinds, in one slot per core, until ctx is done or a timeout of cfg
@@ -145,9 +145,14 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 	w.scheduler.prefetchTime = cmp.Or(w.prefetchTime, prefetchTime)
 	defer w.scheduler.closeIdle(0)
 
-	w.oomKills.read = exec.OOMKills
+	killer := exec.FindOOMKiller(os.DirFS("/"))
+	w.oomKills.read = killer.Kills
 	if w.options.oomKills != nil {
 		w.oomKills.read = w.options.oomKills
+	}
+	if killer.KillsGroup {
+		file := slotsFile{path: slotsFilePrefix + w.name, machineKills: killer.MachineKills}
+		defer w.withholdAfterGroupKill(file)()
 	}
 
 	w.reporter = &batch.Batcher[client.OwnReport, error]{

@@ -36,22 +36,26 @@ func runnableThreads(root fs.FS) (n int, _ error) {
 func AvailableMemory() (int64, error) { return availableMemory(os.DirFS("/")) }
 
 func availableMemory(root fs.FS) (int64, error) {
-	read := func(name string) string {
-		text, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/")) // a missing file means no limit
-		return string(text)
-	}
-	kib, ok := numberAfter(read("/proc/meminfo"), "MemAvailable:")
+	const noMemoryLimit = 1 << 60 // cgroup v1 shows a larger number, and v2 shows "max"
+	kib, ok := numberAfter(readText(root, "/proc/meminfo"), "MemAvailable:")
 	if !ok {
 		return 0, errors.New("the free memory is known only on Linux: /proc/meminfo has no MemAvailable")
 	}
 	available := kib << 10
-	for _, dir := range memoryCgroups(read("/proc/self/cgroup"), read("/proc/self/mountinfo")) {
-		limit, ok := numberAfter(cmp.Or(read(dir+"/memory.max"), read(dir+"/memory.limit_in_bytes")), "")
-		if !ok || limit > 1<<60 {
+	for _, dir := range memoryCgroups(root) {
+		read := func(name string) string { return readText(root, dir+"/memory."+name) }
+		limit := int64(noMemoryLimit)
+		for _, name := range []string{"max", "high", "limit_in_bytes"} {
+			if n, ok := numberAfter(read(name), ""); ok {
+				limit = min(limit, n)
+			}
+		}
+		if limit == noMemoryLimit {
 			continue
 		}
-		used, _ := numberAfter(cmp.Or(read(dir+"/memory.current"), read(dir+"/memory.usage_in_bytes")), "")
-		stat := "\n" + read(dir+"/memory.stat")
+
+		used, _ := numberAfter(cmp.Or(read("current"), read("usage_in_bytes")), "")
+		stat := "\n" + read("stat")
 		for _, cache := range []string{"active_file ", "inactive_file "} { // the kernel can reclaim the page cache
 			size, ok := numberAfter(stat, "\ntotal_"+cache) // cgroup v1
 			if !ok {
@@ -62,15 +66,6 @@ func availableMemory(root fs.FS) (int64, error) {
 		available = min(available, limit-used)
 	}
 	return available, nil
-}
-
-// OOMKills returns how many processes the kernel has killed for lack of memory, in any cgroup, or 0 if unknown.
-func OOMKills() int64 { return oomKills(os.DirFS("/")) }
-
-func oomKills(root fs.FS) int64 {
-	text, _ := fs.ReadFile(root, "proc/vmstat") // only Linux has it
-	n, _ := numberAfter(string(text), "\noom_kill ")
-	return n
 }
 
 // numberAfter returns the integer that follows a label in text.

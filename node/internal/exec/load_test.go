@@ -38,15 +38,9 @@ func TestAvailableMemory_respectsTheCgroup(t *testing.T) {
 	if n, err := availableMemory(root); n != 1320 || err != nil {
 		t.Errorf("got %d, %v, want 1320", n, err)
 	}
-}
 
-func TestOOMKills_isZeroWithoutTheCounter(t *testing.T) {
-	for text, want := range map[string]int64{"pgfault 9\noom_kill 3\nnuma_hit 7\n": 3, "pgfault 9\n": 0} {
-		if got := oomKills(fstest.MapFS{"proc/vmstat": {Data: []byte(text)}}); got != want {
-			t.Errorf("%q: got %d, want %d", text, got, want)
-		}
-	}
-	if got := oomKills(fstest.MapFS{}); got != 0 {
-		t.Errorf("without /proc: got %d", got)
+	root["cg/job/memory.high"] = &fstest.MapFile{Data: []byte("4500\n")}
+	if n, err := availableMemory(root); n != 820 || err != nil {
+		t.Errorf("with memory.high: got %d, %v, want 820", n, err)
 	}
 }

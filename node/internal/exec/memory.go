@@ -15,10 +15,6 @@ import (
 func MachineMemory() int64 { return machineMemory(os.DirFS("/")) }
 
 func machineMemory(root fs.FS) int64 {
-	read := func(name string) string {
-		text, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/")) // a missing file means no limit
-		return string(text)
-	}
 	var smallest int64
 	limit := func(text string, unit int64) { // text is "max" for no limit
 		n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
@@ -30,22 +26,29 @@ func machineMemory(root fs.FS) int64 {
 		}
 	}
 	var kib string
-	_, _ = fmt.Sscanf(read("/proc/meminfo"), "MemTotal: %s", &kib) // kib stays empty on error
+	_, _ = fmt.Sscanf(readText(root, "/proc/meminfo"), "MemTotal: %s", &kib) // kib stays empty on error
 	limit(kib, 1<<10)
-	for _, dir := range memoryCgroups(read("/proc/self/cgroup"), read("/proc/self/mountinfo")) {
-		limit(read(dir+"/memory.max"), 1)
-		limit(read(dir+"/memory.limit_in_bytes"), 1)
+	for _, dir := range memoryCgroups(root) {
+		limit(readText(root, dir+"/memory.max"), 1)
+		limit(readText(root, dir+"/memory.high"), 1) // without swap, a process above it stalls
+		limit(readText(root, dir+"/memory.limit_in_bytes"), 1)
 		// Cgroup v1 also reveals the limits of ancestors hidden from a container.
-		_, rest, _ := strings.Cut(read(dir+"/memory.stat"), "hierarchical_memory_limit ")
+		_, rest, _ := strings.Cut(readText(root, dir+"/memory.stat"), "hierarchical_memory_limit ")
 		value, _, _ := strings.Cut(rest, "\n")
 		limit(value, 1)
 	}
 	return smallest
 }
 
-// memoryCgroups returns the directories of the process's memory cgroups and of all visible
-// ancestors. The arguments are the texts of /proc/self/cgroup and /proc/self/mountinfo.
-func memoryCgroups(cgroups, mounts string) (dirs []string) {
+// readText returns the text of a file with an absolute name, or "" if the file is missing.
+func readText(root fs.FS, name string) string {
+	text, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/"))
+	return string(text)
+}
+
+// memoryCgroups returns the directories of the process's memory cgroup and of all visible ancestors, the innermost first.
+func memoryCgroups(root fs.FS) (dirs []string) {
+	cgroups, mounts := readText(root, "/proc/self/cgroup"), readText(root, "/proc/self/mountinfo")
 	hasMemory := func(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
 	paths := map[string]string{} // by file system type
 	for line := range strings.Lines(cgroups) {

@@ -21,6 +21,7 @@ func TestMachineMemory_isTheSmallestLimit(t *testing.T) {
 		{"v2, no limit", "0::/a/b\n", v2, map[string]string{"a/b/memory.max": "max\n", "other/memory.max": "1\n"}, 8192},
 		{"v2, own limit", "0::/a/b\n", v2, map[string]string{"a/b/memory.max": "100\n", "a/memory.max": "200\n"}, 100},
 		{"v2, ancestor", "0::/a/b:c\n", v2, map[string]string{"a/b:c/memory.max": "300\n", "a/memory.max": "200\n"}, 200},
+		{"v2, high", "0::/a/b\n", v2, map[string]string{"a/b/memory.max": "300\n", "a/b/memory.high": "max\n", "a/memory.high": "200\n"}, 200},
 		{"v2, namespace", "0::/\n", v2, map[string]string{"memory.max": "100\n"}, 100},
 		{"v2, above the machine", "0::/\n", v2, map[string]string{"memory.max": "99999\n"}, 8192},
 		{"v1, ancestor", "4:memory:/a/b\n1:cpu:/c\n0::/\n", v1, map[string]string{"memory/a/b/memory.limit_in_bytes": unlimited, "memory/a/memory.limit_in_bytes": "200\n"}, 200},
