@@ -39,6 +39,9 @@ const (
 // powerOff is the call that ends an instance.
 const powerOff = "systemctl start --no-block --job-mode=replace-irreversibly poweroff.target\n"
 
+// enableTimer is the call that ends an instance after a reboot.
+const enableTimer = "systemctl enable --no-reload workmanager-end.timer\n"
+
 func userData() awscloud.UserData {
 	return awscloud.UserData{
 		Nodes: []string{"https://10.0.0.1:5000", "https://10.0.1.1:5000"}, CA: certificate, BinaryPath: "/worker/binary/", HealthPath: "/healthz",
@@ -233,6 +236,22 @@ func TestUserData_runs(t *testing.T) {
 			t.Errorf("the end is not put off: %v\n%s", err, after)
 		}
 	})
+	t.Run("reboot", func(t *testing.T) {
+		if _, err := exec.LookPath("systemctl"); err != nil {
+			t.Skip("systemctl is not installed")
+		}
+		dir, calls, err := run(t, u)
+		if err != nil || !strings.Contains(calls, enableTimer) {
+			t.Fatalf("got %v, want the call %q:\n%s", err, enableTimer, calls)
+		}
+
+		args := append([]string{"--root", dir}, strings.Fields(enableTimer)[1:]...)
+		out, err := exec.Command("systemctl", args...).CombinedOutput()
+		jobstest.Check(t, err)
+		if _, err := os.Lstat(filepath.Join(dir, "etc/systemd/system/timers.target.wants/workmanager-end.timer")); err != nil {
+			t.Errorf("the timer does not start at boot: %v\n%s", err, out)
+		}
+	})
 	const logCall = `echo apt-get "$@" >>"$HOME/calls"; `
 	for name, row := range map[string]struct {
 		stubs   map[string]string
@@ -252,7 +271,7 @@ func TestUserData_runs(t *testing.T) {
 			u := u
 			u.Packages = handlerUserData().Packages
 			dir, calls, err := runWith(t, u, row.stubs)
-			const last = " python3-pil libstdc++6\nsystemctl daemon-reload\nsystemctl start workmanager-end.timer workmanager-renew.timer workmanager-worker.service\n"
+			const last = " python3-pil libstdc++6\n" + enableTimer + "systemctl daemon-reload\nsystemctl start workmanager-end.timer workmanager-renew.timer workmanager-worker.service\n"
 			if err != nil || !strings.HasSuffix(calls, last) || strings.Count(calls, "apt-get update") != row.updates {
 				t.Errorf("want %d updates, the install, and then the worker: %v\n%s", row.updates, err, calls)
 			}

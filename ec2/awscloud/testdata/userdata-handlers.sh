@@ -174,6 +174,9 @@ Description=the end of this instance, ten minutes after the last word of a node
 [Timer]
 OnActiveSec=10min
 AccuracySec=1s
+
+[Install]
+WantedBy=timers.target
 UNIT
 
 cat >"$dir/renew" <<RENEW
@@ -211,5 +214,7 @@ OnUnitActiveSec=1min
 AccuracySec=5s
 UNIT
 
+# After a reboot neither this script nor the worker runs, so the timer ends the instance.
+systemctl enable --no-reload workmanager-end.timer || end 'the timer cannot be enabled'
 systemctl daemon-reload || end 'the worker cannot be started'
 systemctl start workmanager-end.timer workmanager-renew.timer workmanager-worker.service || end 'the worker cannot be started'
