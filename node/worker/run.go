@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ type Config struct {
 	Handlers   *Handlers // if not nil, the handler processes whose jobs to run instead of hash jobs
 	Options    Options   // for Kinds and Handlers
 	Programs   bool      // if the token may not lease Kinds, enrol as a worker and continue as if Registered were set
+	EnrolName  string    // if not "", replaces Name in that case, since a worker token may be bound to a name
 	Registered bool      // run registered programs as well as hash jobs
 	EC2        bool      // the worker is an EC2 instance that the nodes launched
 	SpotNotice bool      // watch for Spot notices even if the machine is not recognised as an instance
@@ -77,6 +79,7 @@ func Run(parent context.Context, cfg Config) (err error) {
 		if !cfg.Programs || jobs.CodeOf(err) != jobs.CodeForbidden || cl.Token == "" {
 			return err
 		}
+		cfg.Name = cmp.Or(cfg.EnrolName, cfg.Name)
 		cl.Worker, cfg.Registered = cfg.Name, true
 		if _, enrolErr := cl.Enrol(ctx); enrolErr != nil {
 			return err

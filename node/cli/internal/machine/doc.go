@@ -4,7 +4,7 @@
 //
 //	node.go          node; fleetflags.go has the flags of its fleet, and sandbox.go checks that fleet's sandbox
 //	logrepeats.go    limits repeated lines in the log
-//	worker*.go       worker, with its --kind and --handlers
+//	worker*.go       worker, with its name, --kind and --handlers
 //	init.go          init
 //	token.go         token
 //	backup.go        backup and restore
