@@ -339,6 +339,23 @@ func (s *Browser) Latest(ctx context.Context, f jobs.Filter, state jobs.State, l
 	return s.readTasks(ctx, query, sel.args...)
 }
 
+// recentEnds is the number of jobs, of all kinds, that LastEnded examines.
+const recentEnds = 5000
+
+// LastEnded is like Latest, but orders the jobs by their end, and finds only those among the last recentEnds to end. The
+// filter must have a kind.
+func (s *Browser) LastEnded(ctx context.Context, f jobs.Filter, state jobs.State, limit int) ([]jobs.Task, error) {
+	sel := s.newSelection(ctx, f, state)
+	query := sel.lastEndedSQL(limit)
+	return s.readTasks(ctx, query, sel.args...)
+}
+
+func (sel *selection) lastEndedSQL(limit int) string {
+	return fmt.Sprintf(`SELECT %s FROM jobs AS j INDEXED BY jobs_results CROSS JOIN tasks AS t ON t.n = j.n
+WHERE j.rseq > (SELECT max(rseq) FROM jobs WHERE rseq IS NOT NULL) - %d AND j.rank%s AND j.kind = %s AND %s
+ORDER BY j.rseq DESC LIMIT %d`, taskColumns, recentEnds, sel.ranks(), sel.arg(sel.Kind), sel.eachTask(), limit)
+}
+
 func (s *Browser) readTasks(ctx context.Context, query string, args ...any) (out []jobs.Task, err error) {
 	err = s.eachRow(ctx, query, func(r scanner) error {
 		t, err := scanTask(r)

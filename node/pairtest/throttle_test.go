@@ -45,6 +45,21 @@ var pairBounds = map[string]taskstest.Bounds{
 	"badRun":               {Took: 30},
 	"90%":                  {Took: 280},
 	"outage,r10":           {Took: 280},
+
+	"deploy,r0":      {Took: 280, Wait: 30},
+	"deploy,r2":      {Took: 280, Wait: 40},
+	"badTask,r0":     {Took: 140},
+	"firstImport,r0": {Took: 45, Wait: 30},
+	"firstImport,r2": {Took: 800, Wait: 30},
+
+	"scheduled,r0":     {Failed: 24, Took: 560, NamedAt: 120},
+	"scheduled,r2":     {Took: 590, NamedAt: 120},
+	"runTags,r0":       {Failed: 24, Took: 530, NamedAt: 120},
+	"runTags,r2":       {Took: 560, NamedAt: 120},
+	"failsIn62s,r0":    {Failed: 20, Took: 660, NamedAt: 570},
+	"failsIn62s,r2":    {Took: 720, NamedAt: 570},
+	"switchesNodes,r0": {Failed: 45, Took: 530, NamedAt: 120, Unnamed: 20},
+	"switchesNodes,r2": {Took: 560, NamedAt: 120, Unnamed: 20},
 }
 
 func pairLoads(seed uint64) []taskstest.Load {
@@ -70,6 +85,8 @@ func pairLoads(seed uint64) []taskstest.Load {
 		{Name: "90%", Workers: healthy, Inputs: taskstest.Inputs(seed, 1000, 0, 15*second, 0.9)},
 		{Name: "outage,r10", Workers: healthy, Inputs: stream, Retries: 10, OutageFrom: 30 * second, OutageUntil: 150 * second},
 	}
+
+	loads = slices.Concat(loads, taskstest.SuspectedWorkers(1), taskstest.HiddenWorkers(seed, 1))
 
 	// A node learns of its peer's workers within a second or so. Until then, a broken worker counts as the only one.
 	for i := range loads {

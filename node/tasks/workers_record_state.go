@@ -50,6 +50,7 @@ type streak struct {
 	since    time.Time     // the start of the first failed attempt
 	failedAt time.Time     // the last failure
 	failsIn  time.Duration // the duration of the last failed attempt
+	label    string        // the label that all the failed jobs share, such as the name of a Celery task, or ""
 
 	reviewedAt      time.Time // the last search for a witness
 	witnessFailures int       // the jobs that the witness's worker has failed during the streak
@@ -58,7 +59,7 @@ type streak struct {
 
 // probes is the schedule of the single jobs that a throttled worker gets.
 type probes struct {
-	failed    int
+	failed    int       // without those that onFailure excuses
 	nextAt    time.Time // the earliest time of the next probe
 	isPending bool      // the outcome of the last probe is not known yet
 }
@@ -91,11 +92,20 @@ func (r *record) needsReview(now time.Time) bool {
 	return r.state == throttled && now.Sub(r.reviewedAt).Abs() >= minProbeInterval
 }
 
+// needsLastJob reports whether the next probe should be the last job in sight. Bad inputs come in runs, so after a failed
+// probe the next job would probably fail on any worker. Excused probes do not suffice: a broken worker that keeps
+// restarting would use up the retries of the jobs at the back of the queue.
+func (r *record) needsLastJob() bool {
+	return r.state == throttled && r.probes.failed > 0
+}
+
 // onFailure enters the last attempt of a job, which has failed.
 func (r *record) onFailure(task *jobs.Task, now time.Time) {
 	try := task.LastTry()
 	if r.failures == 0 {
-		r.since = try.At
+		r.since, r.label = try.At, task.Tags.Label
+	} else if r.label != task.Tags.Label {
+		r.label = ""
 	}
 	r.failures++
 	r.at, r.failedAt = now, now
@@ -135,9 +145,10 @@ func (r *record) onProbe(now time.Time, holdsLease bool) {
 		r.restartProbes()
 	}
 
-	// The next probe does not wait for the end of this one, only until it has outlasted the failed attempts.
+	// The next probe does not wait for the end of this one, only until it has outlasted the failed attempts. The bound
+	// frees the worker if this node never learns the outcome.
 	r.probes.isPending = true
-	r.probes.nextAt = now.Add(min(max(2*r.failsIn, minProbeInterval), maxProbeInterval))
+	r.probes.nextAt = now.Add(min(max(2*r.failsIn, minProbeInterval), recordTTL))
 }
 
 // onExemption enters a job that the worker gets although it is not healthy: the others fail too or have left, or the

@@ -88,6 +88,8 @@ func TestRecord_transitions(t *testing.T) {
 		{"late probe that costs a retry", sequence(toThrottled, waitAMinute), sequence(probe(false), failWithRetry), throttled, 2 * second},
 		{"exemption while throttled", sequence(toThrottled, failProbe), exempt, throttled, 0},
 		{"probe after slow failures", times(3, failure(5*second, jobs.Over)), probe(false), throttled, 10 * second},
+		{"probe after timeouts", times(3, failure(62*second, jobs.Over)), probe(false), throttled, 124 * second},
+		{"probe after very slow failures", times(3, failure(time.Hour, jobs.Over)), probe(false), throttled, recordTTL},
 
 		{"success while confirmed", toConfirmed, succeed, healthy, 0},
 		{"confirmed probe that costs a retry", toConfirmed, sequence(probe(false), failWithRetry), confirmed, 2 * second},
@@ -122,6 +124,37 @@ func TestRecord_declinedJobKeepsOnlyAConfirmedRecord(t *testing.T) {
 		r.onDecline(recordEpoch)
 		if got := r.at.Equal(recordEpoch); got != want {
 			t.Errorf("state %d: got kept = %v, want %v", state, got, want)
+		}
+	}
+}
+
+func TestRecord_needsTheLastJobAfterAFailedProbeWithoutAWitness(t *testing.T) {
+	fail := failure(0, jobs.Over)
+	for name, c := range map[string]struct {
+		event recordEvent
+		want  bool
+	}{
+		"no probe":                 {fail, false},
+		"failed probe":             {sequence(probe(false), fail), true},
+		"probe that costs a retry": {sequence(probe(false), failure(0, jobs.Paused)), false},
+		"witness":                  {sequence(probe(false), fail, func(r *recordRun) { r.onWitness(0) }), false},
+	} {
+		r := &recordRun{now: recordEpoch}
+		sequence(times(3, fail), c.event)(r)
+		if got := r.needsLastJob(); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestRecord_keepsOnlyALabelThatAllFailuresShare(t *testing.T) {
+	for labels, want := range map[[3]string]string{{"a", "a", "a"}: "a", {"a", "b", "a"}: "", {"", "a", "a"}: ""} {
+		var r record
+		for _, label := range labels {
+			r.onFailure(&jobs.Task{Tags: jobs.Tags{Label: label}}, recordEpoch)
+		}
+		if r.label != want {
+			t.Errorf("%q: got %q, want %q", labels, r.label, want)
 		}
 	}
 }

@@ -18,10 +18,22 @@ const (
 	reviewSamples  = 50
 )
 
-// isWitness reports whether the success of a completed job confirms the streak of the record with this key.
-func isWitness(task *jobs.Task, key recordKey, s *streak) bool {
+// isWitness reports whether the success of a completed job confirms the streak of the record with this key. leasedAt is
+// the start of the newest lease that the job's worker holds.
+func isWitness(task *jobs.Task, leasedAt time.Time, key recordKey, s *streak) bool {
 	try := task.LastTry()
-	return try.Error == "" && try.Worker != key.worker && try.End().After(s.since)
+	if try.Error != "" || try.Worker == key.worker || !try.End().After(s.since) {
+		return false
+	}
+
+	// The jobs with one label, such as one Celery task, may fail on every worker.
+	hasOtherLabel := s.label != "" && task.Tags.Label != s.label
+	if hasOtherLabel || runnerTag(task) != key.run {
+		return false
+	}
+
+	// A worker that is shutting down still completes its old jobs, which is no evidence about the jobs that wait.
+	return laterTime(try.At, leasedAt).After(s.since)
 }
 
 // reviewRecords deletes the old records, and looks for the witnesses of a few others.
@@ -67,24 +79,44 @@ func (ws *Workers) beginReview(programs jobs.Programs) map[recordKey]streak {
 	return due
 }
 
-// reviewStreak confirms a streak if it has a witness. It reads the store, because other workers may report to the peer.
+// findWitness returns the worker of a witness among the jobs that match filter, or "". It reads the store, because other
+// workers may report to the peer.
+func (ws *Workers) findWitness(ctx context.Context, filter jobs.Filter, key recordKey, s *streak) (worker string, _ error) {
+	completed, err := ws.browser.LastEnded(ctx, filter, jobs.StateCompleted, reviewSamples)
+	if err != nil {
+		return "", err
+	}
+
+	// Leases are costly to read, and matter only if a new one would make some job a witness.
+	now := ws.taskTable.LeaseTime()
+	if !slices.ContainsFunc(completed, func(t jobs.Task) bool { return isWitness(&t, now, key, s) }) {
+		return "", nil
+	}
+
+	leasedAt := map[string]time.Time{}
+	err = ws.taskTable.EachLease(ctx, func(_, _ string, t *jobs.Task) { leasedAt[t.Worker] = laterTime(leasedAt[t.Worker], t.Since) })
+	for _, t := range completed {
+		if other := t.LastTry().Worker; isWitness(&t, leasedAt[other], key, s) {
+			return other, err
+		}
+	}
+	return "", err
+}
+
+// reviewStreak confirms a streak if it has a witness.
 func (ws *Workers) reviewStreak(ctx context.Context, key recordKey, s *streak) error {
 	filter := jobs.Filter{Owner: key.owner, Kind: key.kind, Run: key.run}
-	completed, err := ws.browser.Latest(ctx, filter, jobs.StateCompleted, reviewSamples)
-	if err != nil {
+	other, err := ws.findWitness(ctx, filter, key, s)
+	if err != nil || other == "" {
 		return err
-	}
-	i := slices.IndexFunc(completed, func(t jobs.Task) bool { return isWitness(&t, key, s) })
-	if i < 0 {
-		return nil
 	}
 
 	// With mostly bad inputs that worker fails often too, but perhaps at the peer, so that it has no record here.
-	failed, err := ws.browser.Latest(ctx, filter, jobs.StateFailed, reviewSamples)
+	failed, err := ws.browser.LastEnded(ctx, filter, jobs.StateFailed, reviewSamples)
 	if err != nil {
 		return err
 	}
-	other, failures := completed[i].LastTry().Worker, 0
+	failures := 0
 	for k := range failed {
 		if try := failed[k].LastTry(); try.Worker == other && try.End().After(s.since) {
 			failures++

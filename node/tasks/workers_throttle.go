@@ -133,6 +133,12 @@ func (c *chooser) judgeProbe(ctx context.Context, worker string, j *store.ReadyJ
 	return goodProbe
 }
 
+// needsLastJob reports whether j would be a probe for the worker, and the last job in sight would be a better one.
+func (c *chooser) needsLastJob(ctx context.Context, worker string, j *store.ReadyJob) bool {
+	r, isThrottled := c.throttleOf(ctx, worker, j)
+	return isThrottled && r.needsLastJob()
+}
+
 // recordDeclined notes that the throttle has kept j from a request.
 func (c *chooser) recordDeclined(q *jobs.LeaseQuery, j *store.ReadyJob) {
 	ws := c.workers

@@ -2,6 +2,7 @@ package tasks_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +34,9 @@ const (
 var (
 	healthy = taskstest.Worker{Slots: 4}
 	broken  = taskstest.Worker{Slots: 4, BrokenUntil: forever}
+
+	edit        = taskstest.Edit
+	withRetries = load.WithRetries
 )
 
 // Guarantee: failing-jobs.
@@ -46,10 +50,55 @@ func TestThrottle_endsWithTheFault(t *testing.T) { checkLoads(t, matrix.passingF
 
 func TestThrottle_sparesHealthyWorkersOfLongJobs(t *testing.T) { checkLoads(t, matrix.longJobs) }
 
+// Whatever the tags, delays and durations of its jobs, a broken worker is named, and a healthy one is not.
+//
+// Guarantee: failing-jobs.
+func TestThrottle_generatedLoads(t *testing.T) {
+	tier.Long(t)
+	for seed := range uint64(tier.Repeats(6, 24)) {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
+			t.Parallel()
+			l, want := matrix(seed).generate()
+			t.Logf("workers %+v; the last input %+v; failures take %v", l.Workers, l.Inputs[len(l.Inputs)-1], l.FailsAfter)
+			l.Check(t, start(t).site(), seed, want)
+		})
+	}
+}
+
+// generate returns a load with a broken worker if the seed is even, and otherwise with a run of bad inputs.
+func (m matrix) generate() (load, taskstest.Bounds) {
+	rng := rand.New(rand.NewPCG(uint64(m), 3))
+	oneOf := func(n ...int) int { return n[rng.IntN(len(n))] }
+	perRun, labels := oneOf(1, 10, 1000), oneOf(1, 2, 1000)
+	delay := time.Duration(oneOf(0, 20)) * second
+	decorate := func(i int, in *input) {
+		in.Run, in.Label, in.Delay = fmt.Sprint("batch", i/perRun), fmt.Sprint("task", i%labels), delay
+	}
+
+	if m%2 == 0 {
+		failsAfter := time.Duration(oneOf(0, 5, 40, 70)) * second
+		backlog := edit(m.backlog(160, 20*second), decorate)
+		younger := m.burst(second, oneOf(0, 60), second/10, 0)
+		late := taskstest.Worker{Slots: oneOf(1, 4, 16), StartAt: 25 * second, BrokenUntil: forever}
+		l := load{Workers: workers{healthy, late}, Inputs: slices.Concat(backlog, younger), Retries: 2, FailsAfter: failsAfter}
+		return l, taskstest.Bounds{NamedAt: 90 + 10*int(failsAfter/second)}
+	}
+
+	inputs := slices.Concat(m.burst(10*second, oneOf(5, 20, 100), 0, 1), m.burst(10*second, 8, second, 0))
+	old := taskstest.Worker{Slots: 2, StopAt: time.Duration(oneOf(0, 5)) * second}
+	l := load{
+		Workers: workers{old, {Slots: oneOf(1, 4, 16), StartAt: 6 * second}},
+		Inputs:  slices.Concat(hourLong, m.backlog(1, time.Duration(oneOf(12, 32, 200))*second), edit(inputs, decorate)),
+		Retries: oneOf(0, 2),
+	}
+	return l, taskstest.Bounds{Wait: 70} // with retries, the probes of the first minute are excused
+}
+
 // quickLoads run in the quick tier.
 var quickLoads = []string{
 	"1min,r0", "restartsOnce,r2", "groups,r2", "badRun,otherBusy", "badRun,twoFree", "30%,15s,r2", "fourFlakes,r2",
-	"outage,atStart,r2", "repairedAt20s,r2", "20bad,urgent,r2", "10%,joins,r2", "replaced,r1",
+	"outage,atStart,r2", "repairedAt20s,r2", "20bad,urgent,r2", "10%,joins,r2", "replaced,r1", "deploy,r0", "badTask,r0",
+	"firstImport,r0",
 }
 
 // isInTier reports whether a load runs. The long tier leaves the most costly loads and variants to the soak.
@@ -111,25 +160,6 @@ func (m matrix) badRun(at time.Duration) []input {
 	return slices.Concat(m.burst(at, 1000, second, 1), m.burst(at, 20, second, 0))
 }
 
-// edit returns a copy of inputs that f has changed.
-func edit(inputs []input, f func(i int, in *input)) []input {
-	inputs = slices.Clone(inputs)
-	for i := range inputs {
-		f(i, &inputs[i])
-	}
-	return inputs
-}
-
-// withRetries returns a copy of l for each number of retries.
-func withRetries(l load, retries ...int) (all []load) {
-	name := l.Name
-	for _, l.Retries = range retries {
-		l.Name = fmt.Sprint(name, ",r", l.Retries)
-		all = append(all, l)
-	}
-	return all
-}
-
 func (m matrix) brokenWorkers() (all []load) {
 	usual, pair := m.backlog(240, 15*second), workers{healthy, broken}
 	beside := func(w taskstest.Worker) workers {
@@ -167,6 +197,7 @@ func (m matrix) brokenWorkers() (all []load) {
 		all = append(all, withRetries(l, 0, 1, 2)...)
 	}
 
+	all = append(all, taskstest.HiddenWorkers(uint64(m), 0)...)
 	return append(all,
 		load{Name: "celery", Workers: pair, Inputs: usual, Retries: 1, Failure: jobs.TaskReport{Final: true}},
 		load{Name: "jobs30min,r2", Workers: workers{{Slots: 16}, broken}, Inputs: m.backlog(48, 30*minute), Retries: 2},
@@ -196,8 +227,16 @@ func (m matrix) badInputs() []load {
 	)
 	owners := edit(tenants, func(_ int, in *input) { in.Owner = in.Label })
 	losing := workers{{Slots: 4, Loses: 0.1}, {Slots: 4, Loses: 0.1}}
+	// The last job in sight is bad in these, so it must not displace an urgent job, or the turn of a label.
+	urgent := slices.Concat(hourLong, m.burst(10*second, 200, second, 1), []input{{At: 20 * second, Takes: second, Priority: 1}})
+	annLast := slices.Concat(hourLong, tenants[:10], tenants[500:520], tenants[10:200])
+	annLast = edit(annLast, func(i int, in *input) { in.At += time.Duration(min(i/11, 1)) * 2 * second })
+	badEnds := slices.Concat(hourLong, m.burst(10*second, 12, second, 1), m.burst(10*second, 8, second, 0), m.burst(10*second, 12, second, 1))
 
-	return []load{
+	return append(taskstest.SuspectedWorkers(0), []load{
+		{Name: "badRun,urgent,otherBusy", Workers: besideBusy, Inputs: urgent},
+		{Name: "badLabelLast,fair,otherBusy", Workers: besideBusy, Inputs: annLast, IsFair: true},
+		{Name: "badAtBothEnds,otherBusy", Workers: besideBusy, Inputs: badEnds},
 		{Name: "badRun,lone", Workers: workers{healthy}, Inputs: m.badRun(0)},
 		{Name: "badRun,twoFree", Workers: two, Inputs: m.badRun(0)},
 		{Name: "badRun,twoFree,r2", Workers: two, Inputs: m.badRun(0), Retries: 2},
@@ -222,7 +261,7 @@ func (m matrix) badInputs() []load {
 		{Name: "oneFlake,r2", Workers: besideBusy, Inputs: flaky(1), Retries: 2},
 		{Name: "fourFlakes,r2", Workers: besideBusy, Inputs: flaky(4), Retries: 2},
 		{Name: "fourFlakes,r1", Workers: besideBusy, Inputs: flaky(4), Retries: 1},
-	}
+	}...)
 }
 
 func (m matrix) passingFaults() []load {

@@ -20,7 +20,7 @@ const (
 )
 
 // slotsFile has the slots that a worker uses, and the kernel's kills at that time. It exists only while the worker runs,
-// or after it was killed. The counter is the machine's, since that of a restarted container starts at 0.
+// or after it was killed. The counter is the machine's, since a restarted container's counter starts at 0.
 type slotsFile struct {
 	path         string
 	machineKills func() int64

@@ -49,6 +49,7 @@ func readText(root fs.FS, name string) string {
 // memoryCgroups returns the directories of the process's memory cgroup and of all visible ancestors, the innermost first.
 func memoryCgroups(root fs.FS) (dirs []string) {
 	cgroups, mounts := readText(root, "/proc/self/cgroup"), readText(root, "/proc/self/mountinfo")
+
 	hasMemory := func(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
 	paths := map[string]string{} // by file system type
 	for line := range strings.Lines(cgroups) {
@@ -60,6 +61,7 @@ func memoryCgroups(root fs.FS) (dirs []string) {
 			paths["cgroup"] = f[2]
 		}
 	}
+
 	unescape := strings.NewReplacer(`\040`, " ", `\134`, `\`).Replace
 	for line := range strings.Lines(mounts) { // ID PARENT DEVICE ROOT MOUNTPOINT ... - TYPE SOURCE OPTIONS
 		before, after, _ := strings.Cut(line, " - ")

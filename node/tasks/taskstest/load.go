@@ -29,7 +29,8 @@ type Worker struct {
 	Memory                  int64         // 0 means no limit
 	Owner                   string        // "" if it takes the jobs of all owners
 	Node                    int           // an index of Site.Nodes, or AnyNode
-	StartAt, StopAt         time.Duration // StopAt is 0 if it stays
+	SwitchEvery             time.Duration // replaces Node: it asks each node of a pair in turn, even if the Site has one
+	StartAt, StopAt         time.Duration // StopAt is 0 if it stays; after it, the worker only ends its jobs
 	BrokenFrom, BrokenUntil time.Duration // it fails every job in this period
 	RestartAt, RestartEvery time.Duration // it takes a new name then
 	Loses                   float64       // the share of its leases that expire without a report
@@ -41,12 +42,13 @@ const AnyNode = -1
 // Input is a job, and its behaviour on a healthy worker.
 type Input struct {
 	At, Takes time.Duration // a Load does not wait for a job that takes an hour
+	Delay     time.Duration // from At to the job's earliest start
 	IsBad     bool          // every attempt fails
 	FailsOnce bool
 
-	Owner, Label, Group string
-	Priority            int
-	Memory              int64
+	Owner, Run, Label, Group string
+	Priority                 int
+	Memory                   int64
 }
 
 // Inputs returns n jobs that arrive at intervals of every, and take about takes. A share bad of them always fails.
@@ -77,19 +79,22 @@ type Result struct {
 	Failed  int           // jobs with a good input that failed permanently
 	Took    time.Duration // until the last job ended
 	GoodAt  time.Duration // when the last job with a good input ended
-	Urgent  time.Duration // the longest wait for a first lease of a good job with a priority
+	Wait    time.Duration // the longest wait for a first lease of a good job
+	Urgent  time.Duration // the same among the jobs with a priority
 	BackIn  time.Duration // from the end of a fault until each affected worker had filled its slots
 	NamedAt time.Duration // when a node first set a worker aside; 0 if never
+	Unnamed time.Duration // for how long a node then named no worker
 	Blamed  string        // a worker that was set aside although it is never broken
 }
 
 func (r Result) String() string {
-	return fmt.Sprintf("failed=%d took=%.0f good=%.0f urgent=%.0f back=%.0f named=%.0f blamed=%q",
-		r.Failed, r.Took.Seconds(), r.GoodAt.Seconds(), r.Urgent.Seconds(), r.BackIn.Seconds(), r.NamedAt.Seconds(), r.Blamed)
+	return fmt.Sprintf("failed=%d took=%.0f good=%.0f wait=%.0f urgent=%.0f back=%.0f named=%.0f unnamed=%.0f blamed=%q",
+		r.Failed, r.Took.Seconds(), r.GoodAt.Seconds(), r.Wait.Seconds(), r.Urgent.Seconds(), r.BackIn.Seconds(),
+		r.NamedAt.Seconds(), r.Unnamed.Seconds(), r.Blamed)
 }
 
 // Bounds has upper bounds for the fields of a Result, with times in seconds. A time of 0 is not checked.
-type Bounds struct{ Failed, Took, GoodAt, Urgent, BackIn, NamedAt int }
+type Bounds struct{ Failed, Took, GoodAt, Wait, Urgent, BackIn, NamedAt, Unnamed int }
 
 // Check runs the load, logs its result, and compares that with want.
 func (l Load) Check(tb testing.TB, site Site, seed uint64, want Bounds) {
@@ -114,7 +119,9 @@ func (l Load) Check(tb testing.TB, site Site, seed uint64, want Bounds) {
 	}
 	checkTime("all jobs ended", got.Took, want.Took)
 	checkTime("the good jobs ended", got.GoodAt, want.GoodAt)
+	checkTime("a good job started", got.Wait, want.Wait)
 	checkTime("an urgent job started", got.Urgent, want.Urgent)
 	checkTime("the workers were back at their full rate", got.BackIn, want.BackIn)
 	checkTime("a worker was set aside", got.NamedAt, want.NamedAt)
+	checkTime("the warning was back", got.Unnamed, want.Unnamed)
 }

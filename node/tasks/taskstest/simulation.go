@@ -35,7 +35,8 @@ type simulation struct {
 	submitted int // the number of inputs
 	open      int // the jobs that the simulation waits for
 	indexOf   map[jobs.ID]int
-	isHealthy map[string]bool // by worker name
+	isHealthy map[string]bool       // by worker name
+	hasWarned map[*tasks.Tasks]bool // the nodes that have set a worker aside
 	result    Result
 }
 
@@ -80,7 +81,7 @@ func (w *simulatedWorker) nameAt(now time.Duration) string {
 func (l Load) run(tb testing.TB, site Site, seed uint64) Result {
 	s := &simulation{
 		Load: l, Site: site, tb: tb, ctx: tb.Context(), rng: rand.New(rand.NewPCG(seed, 1)),
-		indexOf: map[jobs.ID]int{}, isHealthy: map[string]bool{},
+		indexOf: map[jobs.ID]int{}, isHealthy: map[string]bool{}, hasWarned: map[*tasks.Tasks]bool{},
 	}
 	var workers []*simulatedWorker
 	for i, w := range l.Workers {
@@ -101,7 +102,7 @@ func (l Load) run(tb testing.TB, site Site, seed uint64) Result {
 		for _, i := range s.rng.Perm(len(workers)) {
 			next = min(next, s.advance(workers[i]))
 		}
-		s.observeWarnings()
+		s.observeWarnings(s.now - s.result.Took)
 		s.result.Took = s.now
 
 		site.Sleep(max(next-s.now, time.Millisecond))
@@ -110,9 +111,16 @@ func (l Load) run(tb testing.TB, site Site, seed uint64) Result {
 	return s.result
 }
 
-func (s *simulation) observeWarnings() {
+// observeWarnings enters the workers that are set aside in the result. elapsed is the time since the last call.
+func (s *simulation) observeWarnings(elapsed time.Duration) {
 	for _, n := range s.Nodes {
-		for _, name := range n.Workers.SetAside() {
+		names := n.Workers.SetAside()
+		if len(names) == 0 && s.hasWarned[n] {
+			s.result.Unnamed += elapsed
+		}
+
+		for _, name := range names {
+			s.hasWarned[n] = true
 			if s.result.NamedAt == 0 {
 				s.result.NamedAt = s.now
 			}
@@ -132,10 +140,15 @@ func (s *simulation) submit() time.Duration {
 		if in.Takes < time.Hour {
 			s.open++
 		}
-		batch = append(batch, jobs.Order{
+
+		order := jobs.Order{
 			ID: id, Owner: in.Owner, Retries: s.Retries, Priority: in.Priority, Action: jobs.Action{Kind: "k"},
-			Tags: jobs.Tags{Label: in.Label}, Group: jobs.Group{Key: in.Group}, Needs: jobs.Needs{Memory: in.Memory},
-		})
+			Tags: jobs.Tags{Run: in.Run, Label: in.Label}, Group: jobs.Group{Key: in.Group}, Needs: jobs.Needs{Memory: in.Memory},
+		}
+		if in.Delay > 0 {
+			order.RunAt = s.Now().Add(in.Delay)
+		}
+		batch = append(batch, order)
 	}
 
 	for orders := range slices.Chunk(batch, 500) {
@@ -149,7 +162,18 @@ func (s *simulation) submit() time.Duration {
 	return s.Inputs[s.submitted].At
 }
 
+// turnOf returns the index of the node that a worker with SwitchEvery asks now, and otherwise 0.
+func (s *simulation) turnOf(w *simulatedWorker) int {
+	if w.SwitchEvery == 0 {
+		return 0
+	}
+	return int(s.now/w.SwitchEvery) % 2
+}
+
 func (s *simulation) nodeOf(w *simulatedWorker) *tasks.Tasks {
+	if w.SwitchEvery > 0 {
+		return s.Nodes[s.turnOf(w)%len(s.Nodes)]
+	}
 	if w.Node == AnyNode {
 		return s.Nodes[s.rng.IntN(len(s.Nodes))]
 	}
@@ -169,7 +193,10 @@ func (s *simulation) advance(w *simulatedWorker) time.Duration {
 		}
 		return a.end <= s.now
 	})
-	if w.StopAt > 0 && s.now >= w.StopAt {
+
+	isAway := s.turnOf(w) >= len(s.Nodes)
+	hasStopped := w.StopAt > 0 && s.now >= w.StopAt
+	if isAway || hasStopped {
 		w.endPoll()
 		return s.now + time.Second
 	}
@@ -238,8 +265,12 @@ func (s *simulation) start(w *simulatedWorker, node *tasks.Tasks, l *jobs.TaskLe
 
 	index := s.indexOf[l.Job.ID]
 	in, isFirst := s.Inputs[index], l.Task.Attempt == 1
-	if in.Priority > 0 && !in.IsBad && isFirst {
-		s.result.Urgent = max(s.result.Urgent, s.now-in.At)
+	if !in.IsBad && isFirst {
+		wait := s.now - in.At - in.Delay
+		s.result.Wait = max(s.result.Wait, wait)
+		if in.Priority > 0 {
+			s.result.Urgent = max(s.result.Urgent, wait)
+		}
 	}
 
 	isBroken := s.now >= w.BrokenFrom && s.now < w.BrokenUntil
