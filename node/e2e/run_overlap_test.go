@@ -61,7 +61,7 @@ func TestRun_overlappingInvocationsRunEachJobOnce(t *testing.T) {
 	r.write(t, "free")
 	first.Wait(harness.DownTimeout)
 	// The first invocation has forgotten b, and must have kept c.
-	last, out, log := r.command(append([]string{"c"}, command...)...)
+	last, out, log := r.command(append([]string{"c", "--resume"}, command...)...)
 	if err := last.Run(); err != nil || first.Out.String() != "a\nb\n" || out.String() != "c\n" || r.logLines() != "a,b,c" {
 		t.Errorf("%v; printed %q and %q, started %s\n%s", err, first.Out.String(), out, r.logLines(), log)
 	}

@@ -60,7 +60,7 @@ func TestRun_onASharedNode(t *testing.T) {
 
 	t.Run("the values of --env are purged after the last output", func(t *testing.T) {
 		r.write(t, "a", "b")
-		args := []string{"a", "b", "--env", "SECRET", "--", "sh", "-c", "test {} = a || test -e free && cat {}"}
+		args := []string{"a", "b", "--env", "SECRET", "--resume", "--", "sh", "-c", "test {} = a || test -e free && cat {}"}
 		if _, log, err := invoke(args...); err == nil || len(filesWith(t, n.Dir, secret)) == 0 {
 			t.Fatalf("the unfinished run has no secret at the node, so this test would find nothing: %v\n%s", err, log)
 		}

@@ -48,7 +48,7 @@ func runPowerLoss(t *testing.T) {
 	// The outputs cover each storage size class. The last job waits for the outage.
 	sizes := []int{100, 20_000, 200_000, 1_200_000}
 	script := fmt.Sprintf(`n=$0; echo $n >>%s; test $n != %d || test -e %s || sleep 600; shift $((n %% 4)); yes $n | head -c $1`, ran, count, after)
-	line := []string{"env", "-C", mnt, "XDG_STATE_HOME=" + mnt, harness.Binary, "run", "--lines", list, "--jobs", "2", "--out", "out/{}", "--", "sh", "-c", script, "{}"}
+	line := []string{"env", "-C", mnt, "XDG_STATE_HOME=" + mnt, harness.Binary, "run", "--resume", "--lines", list, "--jobs", "2", "--out", "out/{}", "--", "sh", "-c", script, "{}"}
 	for _, size := range sizes {
 		line = append(line, strconv.Itoa(size))
 	}

@@ -206,7 +206,7 @@ func slurmInterrupt(s *slurmSession) {
 			s.awaitClean()
 		}
 		s.root("touch go")
-		s.expect(fmt.Sprintf(command, "--slurm 1"), "1\n2\n3")
+		s.expect(fmt.Sprintf(command, "--slurm 1 --resume"), "1\n2\n3")
 	}
 }
 

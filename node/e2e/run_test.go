@@ -271,7 +271,7 @@ func TestRun_diskFull(t *testing.T) {
 	}
 	const lines = "1\n2\n3\n4\n5\n6\n7\n8\n"
 	run := func() (string, string, error) {
-		cmd, out, log := r.command("--lines", "--jobs", "1", "--retries", "1", "--", "sh", "-c", `echo $1; test $1 != 4 || test -e once || { touch once; head -c 9M /dev/zero >"$XDG_STATE_HOME/fill"; }`, "x", "{}")
+		cmd, out, log := r.command("--lines", "--resume", "--jobs", "1", "--retries", "1", "--", "sh", "-c", `echo $1; test $1 != 4 || test -e once || { touch once; head -c 9M /dev/zero >"$XDG_STATE_HOME/fill"; }`, "x", "{}")
 		enter := ns.enter()
 		path, err := exec.LookPath(enter[0])
 		if err != nil {

@@ -69,7 +69,7 @@ func TestRun_timelinePageAndReport(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(r.state, "fixed"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, log := start("--report", "second.html")(0); code != 0 {
+	if code, log := start("--report", "second.html", "--resume")(0); code != 0 {
 		t.Fatalf("exit code %d: %s", code, log)
 	}
 	m.awaitTotals("run=demo", api.Totals{})

@@ -44,7 +44,7 @@ func TestRun_resumesARunOfTheFirstRelease(t *testing.T) {
 			if _, log, err := invoke(released, all...); err == nil || err.(*exec.ExitError).ExitCode() != 3 {
 				t.Fatalf("the released build: %v\n%s", err, log)
 			}
-			r.write(t, "free")
+			harness.OutputIn(t, r.dir, "mkdir free") // a new file would be a change of the command
 			if _, log, err := invoke(harness.Binary, "last"); err != nil {
 				t.Fatalf("one file alone: %v\n%s", err, log)
 			}
@@ -149,14 +149,22 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			fails $OLD run a b c --retries 0 --return {}.out -- sh -c 'cp {} {}.out; ./job {}'
 			touch free
 			$NEW run a b c --return {}.out -- sh -c 'cp {} {}.out; ./job {}'
-			$NEW run a b c --update --return {}.out -- ./job {}`,
+			$NEW run a b c --update --return {}.out -- sh -c 'cp {} {}.out; ./job {}'`,
 			stdout: "a b c", starts: "a,b,c,c"},
-		// By age every result is up to date. Only the journal shows that b has changed and c has failed.
+		// By age every result is up to date. Only the journal shows that another command made a and b, and that c has failed.
 		"results of another command": {only: withResults, script: `
 			fails $OLD run a b c --retries 0 --return {}.out -- sh -c 'cp {} {}.out; ./job {}'
-			touch free; touch -t 200001010000 b
+			touch free
 			$NEW run a b c --update --return {}.out -- sh -c './job {} >{}.out; echo {}'`,
-			stdout: "b c", starts: "a,b,b,c,c"},
+			stdout: "a b c", starts: "a,a,b,b,c,c"},
+		"unquoted lines": {only: withJournals, script: `
+			for flags in '' '--key k'; do
+				rm -f free; printf 'a x\nc\n' >lines
+				fails $OLD run --lines lines $flags --retries 0 -- sh -c './job {}'
+				touch free
+				$NEW run --lines lines $flags -- sh -c './job {}'
+			done`,
+			stdout: "a c a c", starts: "a,a,c,c,c,c"},
 		"dropped empty cell": {only: []string{releaseWithoutDoubts}, script: `
 			printf 'a,,1\nb,x,2\n' >rows
 			for flags in '--key k' '--update --out {1}.out'; do

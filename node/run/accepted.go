@@ -36,6 +36,7 @@ func (c *updateChecker) accept(j *JobSpec, u *rules.UpdateFacts) {
 		a.State = journal.Released
 		a.ID = former.ID // purging that job erases the acceptance too
 		a.Time = time.Now()
+		a.InputChange = former.InputChange
 		a.Patterns = []string{acceptedName(r.Name)}
 		a.Files = []journal.File{{Name: acceptedName(r.Name), Stamp: r.Stamp}}
 		a.Inputs = copyRoles(a.Inputs, former.Inputs)

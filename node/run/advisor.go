@@ -88,14 +88,13 @@ func memoryWarning(slots int, need, total int64) string {
 		slots, humanize.IBytes(uint64(total)), jobs.Plural(int(fitting), "job"), humanize.IBytes(uint64(need)))
 }
 
-// checkJob warns, once each, of a value with invisible padding, of a line that becomes shell code, of an empty cell that
-// gets lost, and of a line that was probably meant as a file name.
+// checkJob warns, once each, of a value with invisible padding, of an empty cell that gets lost, and of a
+// line that was probably meant as a file name.
 func (f *commandFrontend) checkJob(j *JobSpec) {
 	if j.Input.IsFile {
 		return
 	}
 	f.checkPadding(j)
-	f.checkShellSyntax(j)
 	f.checkEmptyCells(j)
 	isTarget := j.Target != nil && j.Target.Name == j.Name
 	if j.Input.N > maxLinesChecked || f.command.IsInputInArgs || isTarget {
@@ -108,14 +107,9 @@ func (f *commandFrontend) checkJob(j *JobSpec) {
 	}
 }
 
-// checkEndedJob warns of reasons why a job's result may be wrong. Unlike checkJob, it also sees the jobs that an earlier
-// invocation finished, and knows whether their input lines named files at that time.
+// checkEndedJob warns of reasons why a reused result may be wrong.
 func (f *commandFrontend) checkEndedJob(j *Job) {
-	if j.err != nil {
-		return
-	}
-	f.checkShellSyntax(j.JobSpec)
-	if j.Origin != FromEarlier {
+	if j.err != nil || j.Origin != FromEarlier {
 		return
 	}
 	f.checkEmptyCells(j.JobSpec)
@@ -124,26 +118,6 @@ func (f *commandFrontend) checkEndedJob(j *Job) {
 	if source != nil && source.Invocation != nil && hasDroppedCell(f.command, j.JobSpec, source.Invocation.Programs) {
 		f.resultWarnings.warn(f.cfg.describeOutdated([]string{emptyCellChange}, rules.Reuse))
 	}
-}
-
-// checkShellSyntax warns once of an input line that is inserted unquoted into a shell script and contains shell syntax
-// or a blank.
-func (f *commandFrontend) checkShellSyntax(j *JobSpec) {
-	if j.Input.IsFile || j.IsQuoted || !f.quotesInput {
-		return
-	}
-	var found string
-	switch {
-	case template.HasShellSyntax(j.Name) || f.command.Parsed.StartsComment(j.Input):
-		found = "shell syntax"
-	case f.command.Parsed.SplitsValue(j.Input):
-		found = "a blank"
-	default:
-		return
-	}
-	f.syntaxNotice.Do(func() {
-		f.resultWarnings.warn(fmt.Sprintf(`the line %.200q contains %s and becomes part of the script; to pass it as data, write: sh -c '... "$1" ...' sh {}`, j.Name, found))
-	})
 }
 
 // checkEmptyCells warns of an empty cell that gets lost in the command or in the name of a result.

@@ -95,17 +95,6 @@ func TestRun_unresolvedNameWarns(t *testing.T) {
 	}
 }
 
-func TestRun_lineThatBeginsACommentWarnsOnEachRun(t *testing.T) {
-	m := newTestbed(t)
-	m.test(t, "local", func(t *testing.T) {
-		for range 2 {
-			sum := m.run(t, 0, Config{Inputs: lines("Track #3"), Key: "k"}, sh("echo {} done")...)
-			expectWarning(t, sum, `"Track #3" contains shell syntax`)
-		}
-		expectWarning(t, m.run(t, 0, Config{Inputs: lines("Track #3")}, sh(`echo "{}"`)...), "")
-	})
-}
-
 // csvRows returns the configuration of a run over a table without a header.
 func csvRows(t *testing.T, text string) Config {
 	t.Helper()

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"time"
 
+	"workmanager/jobs"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/pool"
@@ -66,7 +68,7 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 	e.recorder = &Recorder{
 		cfg: cfg, policy: s.policy, dir: s.dir, command: s.command, stamper: stamper, ledger: ledger, tracker: e.tracker, resultWarnings: s.resultWarnings,
 		doubts: e.doubts, maxCopy: cfg.maxCopy(), digester: newDigester(e.window.SlotsHaveWork),
-		returned: fileglob.Finder{IsCached: true}, receipts: Receipts{ledger: ledger},
+		returned: fileglob.Finder{IsCached: true}, receipts: Receipts{ledger: ledger, isCurrent: e.tracker.isCurrent},
 	}
 
 	e.slots = s.newSlots(e, count)
@@ -88,6 +90,11 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 		e.backend = s.newLocalBackend(e)
 	}
 
+	e.guard = &resumeGuard{
+		cfg: cfg, policy: s.policy, began: time.Now(), source: s.source, changes: changes, ledger: ledger,
+		tracker: e.tracker, planner: e.planner, backend: e.backend, resultWarnings: s.resultWarnings,
+	}
+
 	e.gate.controller, e.logs.controller = e.backend, e.backend
 	return e
 }
@@ -102,6 +109,7 @@ func (s *setup) newResultTracker(ctx context.Context, l *ledger, stamper *stampe
 		cfg: s.cfg, dir: s.dir, command: s.command, version: s.version, front: s.front, source: s.source,
 		stamper: stamper, ledger: l, resultWarnings: s.resultWarnings, results: s.results, ownOutputs: map[string]bool{},
 		listedJobs: s.source.listJobs(ctx), author: author, running: map[*Job]*journal.Attempt{},
+		current: map[jobs.ID]bool{}, claimed: map[string]*journal.Attempt{},
 		baseline: &baseline{cfg: s.cfg, dir: s.dir, command: s.command, version: s.version, front: s.front, ledger: l, results: s.allResults, author: author},
 	}
 }

@@ -32,7 +32,7 @@ type attachments struct {
 	files []File
 	// keyParts is what the attachments add to a job's key, and recipeParts what they add to its recipe: the hash of
 	// everything but the input that determines its result. recipeParts omits
-	// the scripts, because a changed script only causes a warning.
+	// the scripts, because a changed script does not by itself run a job again.
 	keyParts, recipeParts []string
 	// releasedParts, unless nil, returns recipeParts as earlier releases computed it. They included the files that the
 	// run itself writes below a --with directory.
@@ -137,15 +137,17 @@ func (e *engine) attach(ctx context.Context) error {
 
 // noteUploads reports which files were uploaded, and warns about local dependencies of the command that the workers lack.
 func (e *engine) noteUploads(files []File) {
-	e.version.exemptUploads(files)
+	if e.cfg.Key != "" {
+		e.version.exemptUploads(files)
+	}
 	e.missingRemotely.warn(pool.NotShared)
 	if len(files) > 0 {
 		e.cfg.Observer.Notice("uploaded for workers: " + display.List(pathsOf(files)))
 	}
 }
 
-// exemptUploads omits the uploaded data files from the command's version. They are part of each job's key, so a change to
-// one already makes the jobs run again.
+// exemptUploads omits the uploaded data files from the command's version. They are part of each job's key, so under --key
+// a change to one makes the jobs run again, and needs no warning.
 func (v *commandVersion) exemptUploads(files []File) {
 	for name := range v.fingerprints {
 		_, isProgram := v.programs[name]

@@ -45,8 +45,8 @@ type commandFrontend struct {
 
 	hasNeedMatched []atomic.Bool // for each pattern in needs, whether it has matched a file for any job
 
-	// These limit the warnings of checkShellSyntax, checkPadding, checkJob and checkComputedName to one each.
-	syntaxNotice, paddingNotice, fileNotice, computedNotice sync.Once
+	// These limit the warnings of checkPadding, checkJob and checkComputedName to one each.
+	paddingNotice, fileNotice, computedNotice sync.Once
 	// These do the same for checkDroppedCell and checkResultName.
 	droppedNotice, resultNameNotice sync.Once
 }
@@ -151,7 +151,8 @@ func (f *commandFrontend) expand(j *JobSpec, targets *output.Targets) (err error
 	if j.Input.IsFile || f.cfg.Columns != nil || Exists(j.Name) {
 		return f.quote(j)
 	}
-	return nil
+	j.Args, err = f.command.Parsed.LineWords(j.Input)
+	return err
 }
 
 // quote sets the job's arguments with its input quoted for the shell script.

@@ -2,6 +2,7 @@ package run_test
 
 import (
 	"os"
+	"strings"
 	"testing"
 
 	"workmanager/jobs/jobstest"
@@ -25,12 +26,23 @@ func TestRun_wildcardAfterCommentIsWatched(t *testing.T) {
 	}
 }
 
-func TestRun_lineThatScriptSplitsWarns(t *testing.T) {
+func TestRun_lineIsDataUnlessItIsACommand(t *testing.T) {
+	const line = "echo Price $5  * # ; echo again"
 	m := newTestbed(t)
 	m.test(t, "local", func(t *testing.T) {
-		cfg := Config{Inputs: lines("echo York")}
-		expectWarning(t, m.run(t, 0, cfg, sh("echo {}")...), `"echo York" contains a blank and becomes part of the script`)
-		cfg.Inputs = lines("echo York")
-		expectWarning(t, m.run(t, 0, cfg, sh("{}")...), "")
+		for _, tc := range []struct {
+			line    string
+			command []string
+			want    string
+		}{
+			{line, sh(`printf '<%s>' {} "{}" '{}'`), strings.Repeat("<"+line+">", 3)},
+			{"echo 1; echo 2", sh("cd . && {}"), "1\n2\n"},
+			{`echo "1  2"; echo 3`, sh("eval {}"), "1  2\n3\n"},
+			{"1; echo 2", append(sh(`eval "echo $1"`), "sh", "{}"), "1\n2\n"},
+			{"x [ab]", append(sh("printf '<%s>' $1"), "sh", "{}"), "<x><a><b>"},
+		} {
+			m.run(t, 0, Config{Inputs: lines(tc.line)}, tc.command...)
+			m.expect(t, tc.want, "!warning")
+		}
 	})
 }

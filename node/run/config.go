@@ -24,6 +24,7 @@ type Config struct {
 	Label       string
 	Key         string // if set, no job runs twice, even after the run has finished
 	Fresh       bool   // discard the progress of earlier invocations
+	Resume      bool   // reuse the results of earlier invocations even if they are outdated
 	// Update skips the jobs whose results of Out and Return are up to date.
 	Update bool
 	Needs  []string // patterns, with placeholders, for further inputs of each job

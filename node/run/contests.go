@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"workmanager/jobs"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/rules"
@@ -13,13 +14,90 @@ import (
 
 // This file handles contests: cases in which two different attempts have written the same result file.
 
-// hasCollided reports whether an attempt has overwritten the result of another job. was is the file's earlier stamp.
-func (b *resultTracker) hasCollided(j *Job, a *journal.Attempt, f journal.File, was journal.Stamp) bool {
-	other := b.results.LastSuccessOfFile(f.Name, was.Exists()) // a failed attempt, even j's own, must not hide it
-	if other == nil {
-		return false
+// markCurrent records that this invocation relies on the results of the job with an ID, so no other job may replace them.
+func (b *resultTracker) markCurrent(id jobs.ID) {
+	if len(b.cfg.Return) == 0 { // jobs never share a target
+		return
 	}
-	return rules.JudgeCollision(rules.Contest{File: f, Own: a, Other: other, IsListed: b.isListed(a, other), IsOwnPattern: returnMatcher{b}.matchesInputPattern(j.JobSpec, other, f.Name)}, was)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.current[id] = true
+}
+
+// markWritersCurrent is markCurrent for a job that --update skips.
+func (b *resultTracker) markWritersCurrent(u *rules.UpdateFacts) {
+	for _, r := range rules.SelectResults(u) {
+		if r.Writer != nil {
+			b.markCurrent(r.Writer.ID)
+		}
+	}
+}
+
+func (b *resultTracker) isCurrent(id jobs.ID) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.current[id]
+}
+
+// claimReturned reserves the --return files of a successful attempt. It returns an error if the attempt has
+// overwritten the result of another job. files is from the attempt's verdict.
+func (b *resultTracker) claimReturned(j *Job, files []journal.File) error {
+	if j.attempts.entry == nil || len(j.Returns) == 0 {
+		return nil
+	}
+	before := stampsByName(listPriorResults(j))
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	own := *j.attempts.entry
+	for _, f := range files {
+		if f.Role != journal.Returned {
+			continue
+		}
+		was := before[f.Name]
+		f.Name = b.dir.resultName(f.Name)
+		if j.Arrivals != nil {
+			f.Role = journal.Received
+		}
+		if err := b.checkCollision(j, &own, f, was); err != nil {
+			return err
+		}
+		own.Files = append(own.Files, f)
+	}
+
+	j.attempts.returned = own.Files
+	for _, f := range own.Files {
+		b.claimed[f.Name] = &own
+	}
+	return nil
+}
+
+// checkCollision applies rules.JudgeCollision to a file of the attempt own. was is the file's earlier stamp. b.mu is held.
+func (b *resultTracker) checkCollision(j *Job, own *journal.Attempt, f journal.File, was journal.Stamp) error {
+	if f.Stamp == was {
+		return nil
+	}
+	other := b.claimed[f.Name]
+	if other == nil {
+		other = b.results.LastSuccessOfFile(f.Name, was.Exists()) // a failed attempt, even j's own, must not hide it
+	}
+	if other == nil || !rules.IsOfOtherJob(own, other) {
+		return nil
+	}
+
+	last := b.results.LastOfFile(f.Name)
+	contest := rules.Contest{
+		File: f, Own: own, Other: other, IsCurrent: b.current[other.ID],
+		WasLeftByFailure: last != nil && last.State == journal.Failed,
+		IsOwnPattern:     returnMatcher{b}.matchesInputPattern(j.JobSpec, other, f.Name),
+	}
+	switch rules.JudgeCollision(contest, was) {
+	case rules.Fail:
+		return rules.CollisionError(f.Name)
+	case rules.AcceptWithWarning:
+		b.resultWarnings.warn(fmt.Sprintf("%s: its result replaces %s, which an earlier run made from another input", j.Name, f.Name))
+	}
+	return nil
 }
 
 // isListed reports whether other is an attempt of a different job whose input is also in this invocation's input list.
@@ -30,13 +108,9 @@ func (b *resultTracker) isListed(own, other *journal.Attempt) bool {
 	return other.Author.Segment == own.Author.Segment || b.listedJobs()[other.Job]
 }
 
-func (b *resultTracker) warnOfCollision(name string) {
-	b.resultWarnings.warn(fmt.Sprintf("%s is the result of another job too, and the last one wins. Give each job its own result names", name))
-}
-
-// checkReused checks a result file that a reused job's program wrote. It returns a LostResult if another attempt has
-// overwritten the file and the job must run again, and otherwise nil.
-func (b *resultTracker) checkReused(j *Job, name string, now journal.Stamp) *rules.LostResult {
+// checkReused checks a result file that a reused job's program wrote. If another attempt has overwritten the
+// file, it returns a *rules.LostResult if the job must run again, and another error if the job fails.
+func (b *resultTracker) checkReused(j *Job, name string, now journal.Stamp) error {
 	f := journal.File{Name: b.dir.resultName(name), Stamp: now}
 	other := b.findWriter(f.Name, now)
 	if other == nil { // a user has changed the file
@@ -52,29 +126,10 @@ func (b *resultTracker) checkReused(j *Job, name string, now journal.Stamp) *rul
 	switch rules.JudgeReuse(rules.Contest{File: f, Own: own, Other: other, IsListed: mayBeListedLater || b.isListed(own, other)}) {
 	case rules.RunAgain:
 		return &rules.LostResult{Cause: rules.Replaced, Text: "another attempt has written " + name}
-	case rules.KeepWithWarning:
-		b.warnOfCollision(f.Name)
+	case rules.Fail:
+		return rules.CollisionError(f.Name)
 	}
 	return nil
-}
-
-// ContainsToken reports whether text has token, other than within a longer word or number.
-func ContainsToken(text, token string) bool {
-	for i := range len(text) - len(token) + 1 {
-		if strings.HasPrefix(text[i:], token) && isBoundary(text, i) && isBoundary(text, i+len(token)) {
-			return true
-		}
-	}
-	return false
-}
-
-// isBoundary reports whether position i of text is not between two digits or between two ASCII letters.
-func isBoundary(text string, i int) bool {
-	if i == 0 || i == len(text) {
-		return true
-	}
-	pair := strings.ToLower(text[i-1 : i+1])
-	return strings.Trim(pair, "0123456789") != "" && strings.Trim(pair, "abcdefghijklmnopqrstuvwxyz") != ""
 }
 
 // returnMatcher reports which patterns of --return match a result.
@@ -87,7 +142,7 @@ type returnMatcher struct {
 func (m returnMatcher) matchesInputPattern(j *JobSpec, other *journal.Attempt, name string) bool {
 	stem, _, _ := strings.Cut(filepath.Base(j.Name), ".")
 	return stem != "" && slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool {
-		if m.isConstant(p) || !ContainsToken(p.Glob, stem) {
+		if m.isConstant(p) || !rules.ContainsToken(p.Glob, stem) {
 			return false
 		}
 		glob := m.tracker.dir.resolvePattern(p)

@@ -52,6 +52,7 @@
 //
 //	stamper.go      reads the size, time and hash of inputs
 //	versions.go     detects a changed program or script; variables.go does so for variables and functions
+//	resume.go       refuses to reuse an outdated result
 //	update.go       the facts for --update
 //	accepted.go     records a touched result again, and warns if its inputs have changed
 //	renew.go        keeps the records that a run relies on from expiring
@@ -66,7 +67,7 @@
 //	livelog.go      buffers the log of a watched job
 //	deliver.go      prints the outputs in order; digest.go hashes them
 //	evidence.go     inspects a job's files after an attempt, and before a result is reused
-//	contests.go     detects that two jobs have written the same result
+//	contests.go     fails a job that has written the result of another
 //	receipts.go     which job has returned a file from a host
 //	doubts.go       collects the warnings that a result may be wrong or incomplete
 //	storeddoubts.go repeats such a warning while its result is reused

@@ -14,6 +14,9 @@ import (
 	"workmanager/node/run/template"
 )
 
+// logsJob precedes the script of runLogged.
+const logsJob = `test {} != /dev/null || exit 1; echo {} >>ran; `
+
 // runLogged runs a script over cfg.Inputs, or else a, b and c, and checks which jobs ran and that the warnings have the
 // given texts, one each. Without --key and --update the run stays unfinished, since a further job fails.
 func (m *testbed) runLogged(t *testing.T, cfg Config, script, wantRan string, warnings ...string) {
@@ -26,7 +29,7 @@ func (m *testbed) runLogged(t *testing.T, cfg Config, script, wantRan string, wa
 		cfg.Inputs, failed = append(slices.Clone(cfg.Inputs.(input.Files)), "/dev/null"), 1
 	}
 	writeFile(t, "ran", "")
-	sum := m.run(t, failed, cfg, "sh", "-c", `test {} != /dev/null || exit 1; echo {} >>ran; `+script)
+	sum := m.run(t, failed, cfg, sh(logsJob+script)...)
 	if ran := slices.Compact(slices.Sorted(strings.FieldsSeq(string(jobstest.Must(os.ReadFile("ran")))))); strings.Join(ran, "") != wantRan {
 		t.Fatalf("ran %q, want %q\n%s", ran, wantRan, &m.messages)
 	}
@@ -88,23 +91,6 @@ func TestRun_freshOutputEndsDoubt(t *testing.T) {
 		m.runLogged(t, cfg, script, "abc", "changed while its job ran")
 		cfg.Fresh = true
 		m.runLogged(t, cfg, script, "abc")
-	})
-}
-
-func TestRun_changedCommandWarnsUntilFreshHasReachedEveryResult(t *testing.T) {
-	m := newTestbed(t)
-	m.test(t, "update", func(t *testing.T) {
-		cfg := Config{Update: true, Out: "{}.out"}
-		m.runLogged(t, cfg, "echo old", "abc")
-		partial := cfg
-		partial.Fresh = true
-		partial.Inputs = input.Files{"a", "b"}
-		m.runLogged(t, partial, "echo new", "ab")
-		for range 2 {
-			m.runLogged(t, cfg, "echo new", "", "the command changed")
-		}
-		remove(t, "c.out")
-		m.runLogged(t, cfg, "echo new", "c")
 	})
 }
 
@@ -292,7 +278,16 @@ func TestRun_commandFileIsWatchedAgainAfterItsRun(t *testing.T) {
 		m.runLogged(t, cfg, script, "abc")
 		m.runLogged(t, cfg, script, "")
 		writeFile(t, "db", "edited\n")
-		m.runLogged(t, cfg, script, "", "db changed")
+		switch {
+		case cfg.Update:
+			m.runLogged(t, cfg, script, "abc")
+			m.runLogged(t, cfg, script, "")
+		case cfg.Key != "":
+			m.runLogged(t, cfg, script, "", "db changed")
+		default:
+			cfg.Inputs = abc
+			m.expectRefusal(t, cfg, "db changed", sh(logsJob+script)...)
+		}
 	})
 }
 

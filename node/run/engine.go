@@ -31,6 +31,8 @@ type Backend interface {
 	// Restore puts the result of j.Record in place. The error may be a *rules.LostResult, here and in the
 	// other methods for a job.
 	Restore(ctx context.Context, j *Job) error
+	// Verify is Restore without any change to the files.
+	Verify(j *Job) error
 	// OpenOutput returns the stored stdout of a finished job.
 	OpenOutput(ctx context.Context, j *Job) (io.ReadCloser, error)
 	// Restorers returns how many jobs to restore concurrently.
@@ -53,6 +55,7 @@ type engine struct {
 	ledger       *ledger
 	tracker      *resultTracker
 	inputScanner *inputScanner
+	guard        *resumeGuard
 	planner      *Planner
 	backend      Backend
 	slots        *slots
@@ -85,6 +88,10 @@ func (e *engine) prepare(ctx context.Context) error {
 	if err := e.attach(ctx); err != nil {
 		return err
 	}
+	if err := e.guard.checkInputs(ctx, s); err != nil {
+		return err
+	}
+
 	if hosts := e.cfg.Hosts; hosts != nil {
 		if err := hosts.Prepare(e.hostRun); err != nil {
 			return err
@@ -133,9 +140,14 @@ func (e *engine) runJobs(ctx context.Context) error {
 	renewer{e.tracker}.renew()
 	e.doubts.warn()
 	hasPlannedAll := ctx.Err() == nil && !e.gate.isHalted()
-	if progress, _ := e.tally.Progress(); hasPlannedAll && progress.Total > 0 {
+	progress, _ := e.tally.Progress()
+	if hasPlannedAll && progress.Total > 0 {
 		e.front.warnOfUnmatchedNeeds()
 	}
+	if ctx.Err() == nil && progress.Failed > 0 {
+		e.guard.recordFailure()
+	}
+
 	e.tally.Update(func(sum *Summary) { sum.IsHalted = e.gate.isHalted() })
 	e.backend.End(ctx)
 	return context.Cause(ctx)
@@ -160,7 +172,7 @@ func (e *engine) restoreOrReplan(ctx context.Context, j *Job) {
 	}
 	var loss *rules.LostResult
 	if !e.planner.namesNewFile(j) {
-		if err := e.backend.Restore(ctx, j); !errors.As(err, &loss) {
+		if err := e.guard.restore(ctx, j); !errors.As(err, &loss) {
 			e.end(ctx, j, err)
 			return
 		}
@@ -183,7 +195,7 @@ func (e *engine) resolve(ctx context.Context, j *Job, loss *rules.LostResult) er
 		case err != nil || j.Reason.IsSkipped():
 		case j.Reason == rules.Reuse:
 			e.slots.startOrder.pass(j.Input.N)
-			err = e.backend.Restore(ctx, j)
+			err = e.guard.restore(ctx, j)
 		default:
 			err = e.backend.Execute(ctx, j)
 		}

@@ -62,6 +62,8 @@ func worker(stdout, stderr string) func(*fakeJob) {
 
 const leftFiles = "\nworkmanager: files left on the worker and deleted: [\"b.res\"]\n"
 
+var killedChild = "workmanager: warning: " + (&exec.Result{Exit: exec.Exit{Killed: []string{"gzip"}}}).Warning() + "\n"
+
 // Each case that does not involve the node also runs without one.
 func TestEngine(t *testing.T) {
 	for _, tc := range []struct {
@@ -111,12 +113,16 @@ func TestEngine(t *testing.T) {
 			ran: "a b b c", stdout: "a;b;c;", messages: []string{"b: exit 1; retrying"}},
 		{name: "a job that only left files on a worker runs here", cfg: Config{Shared: true}, onSubmit: worker("", leftFiles),
 			ran: "a b c", stdout: "a;b;c;", messages: []string{"wrote files on a worker (b.res)"}},
-		{name: "a job that left files and printed is a warning", cfg: Config{Shared: true}, onSubmit: worker("B;", leftFiles),
+		{name: "a job that printed and left a file with its name runs here", cfg: Config{Shared: true}, onSubmit: worker("B;", leftFiles),
+			ran: "a b c", stdout: "a;b;c;"},
+		{name: "a job that printed and left a log is a warning", cfg: Config{Shared: true}, onSubmit: worker("B;", strings.Replace(leftFiles, "b.res", "sim.log", 1)),
 			ran: "a c", stdout: "a;B;c;", lost: 1},
 		{name: "with a key, a job that left files does not run again", cfg: Config{Shared: true, Key: "k"}, onSubmit: worker("", leftFiles),
-			ran: "a c", stdout: "a;c;", lost: 1},
-		{name: "elsewhere, lost files are a warning", cfg: Config{Shared: true, Elsewhere: true},
-			onSubmit: func(j *fakeJob) { j.complete(""); j.stderr = leftFiles }, lost: 3},
+			ran: "a c", stdout: "a;c;", lost: 1, failed: 1},
+		{name: "elsewhere, lost files are a failure", cfg: Config{Shared: true, Elsewhere: true},
+			onSubmit: func(j *fakeJob) { j.complete(""); j.stderr = leftFiles }, lost: 3, failed: 3},
+		{name: "a child that a worker killed is a failure", cfg: Config{Shared: true}, onSubmit: worker("B;", killedChild),
+			ran: "a c", stdout: "a;c;", failed: 1, messages: []string{"FAILED b: the worker killed gzip"}},
 		{name: "a lost target is a failure", cfg: Config{Shared: true, Elsewhere: true, Out: "{}.res"},
 			onSubmit: func(j *fakeJob) { j.complete(""); j.stderr = leftFiles }, lost: 3, failed: 1, messages: []string{"FAILED b: the program wrote b.res on a worker"}},
 	} {

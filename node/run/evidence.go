@@ -157,8 +157,8 @@ func (b *resultTracker) findLeftByFailure(j *Job) map[string]bool {
 	return names
 }
 
-// findOutdated returns the declared results that an earlier success of the job made from different inputs, and that have
-// not changed since.
+// findOutdated returns the declared results that an earlier success of the job made from different inputs, or under
+// --update with an older command, and that have not changed since.
 func (b *resultTracker) findOutdated(j *Job) map[string]bool {
 	if b.results == nil {
 		return nil
@@ -174,7 +174,9 @@ func (b *resultTracker) findOutdated(j *Job) map[string]bool {
 	for _, f := range listUntouchedResults(j) {
 		r := rules.ResultFacts{File: journal.File{Name: b.dir.resultName(f.Name), Stamp: f.Stamp}}
 		r.Writer = b.results.LastOfFile(r.Name)
-		if r.Writer != nil && !r.IsUnfinished() && b.isEarlierResult(j, job(), r) {
+		if slices.Contains(j.attempts.outdated, r.Name) {
+			outdated[f.Name] = true
+		} else if r.Writer != nil && !r.IsUnfinished() && b.isEarlierResult(j, job(), r) {
 			outdated[f.Name] = rules.ExplainStale(&rules.UpdateFacts{Job: job()}, r) != ""
 		}
 	}
@@ -212,13 +214,15 @@ func (r *Recorder) gatherReturns(j *Job, e *rules.Evidence) {
 		e.ReturnsAfter, e.Salvaged = statReturns(j.JobSpec), r.receipts.ReturnedEarlier(j.JobSpec, journal.Salvaged)
 	} else {
 		e.ReturnsAfter = matchDelivered(j.Returns, j.Arrivals.Delivered, e.ReturnsBefore)
-		e.HasArrivals = len(j.Arrivals.Delivered) > 0
 	}
 	if slices.ContainsFunc(e.ReturnsBefore, func(matches []journal.File) bool { return len(matches) > 0 }) {
 		e.Written = r.ledger.traces()[j.Hash].Written
 	}
 	if r.policy.TracksFiles {
-		e.LeftOnHost = e.Result.Changed
+		e.Cells, e.LeftOnHost = j.Input.Fields, e.Result.Changed
+	}
+	if r.policy.FailsOnLoss {
+		e.Children = e.Result.Warning()
 	}
 }
 
@@ -267,7 +271,7 @@ func (r *Recorder) findAuthor(j *Job) rules.Author {
 }
 
 // CheckFiles looks at the declared results of a job with a valid record. isComplete means that the target is
-// in place, so the stored output is not needed. The error is a *rules.LostResult. Under --key, a missing file that the
+// in place, so the stored output is not needed. The error may be a *rules.LostResult. Under --key, a missing file that the
 // program wrote is not an error, since the user may remove it.
 func (r *Recorder) CheckFiles(j *Job) (isComplete bool, _ error) {
 	record := j.Record
@@ -280,8 +284,11 @@ func (r *Recorder) CheckFiles(j *Job) (isComplete bool, _ error) {
 	if loss := r.findMissingReturn(j); loss != nil && r.cfg.Key == "" {
 		return false, loss
 	}
-	if loss := r.findReplacedResult(j); loss != nil {
+	if loss := r.findLeftReturn(j); loss != nil {
 		return false, loss
+	}
+	if err := r.checkReplaced(j); err != nil {
+		return false, err
 	}
 
 	if j.Target == nil {
@@ -320,9 +327,25 @@ func (r *Recorder) findMissingReturn(j *Job) *rules.LostResult {
 	return nil
 }
 
-// findReplacedResult returns a LostResult if another attempt has overwritten a file that the program wrote, and otherwise
-// nil.
-func (r *Recorder) findReplacedResult(j *Job) *rules.LostResult {
+// findLeftReturn returns a LostResult if a new pattern of --return matches a file that the job left on another machine,
+// and otherwise nil.
+func (r *Recorder) findLeftReturn(j *Job) *rules.LostResult {
+	i := slices.IndexFunc(j.Record.LostFiles, func(name string) bool {
+		return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Matches(name) })
+	})
+	if i < 0 {
+		return nil
+	}
+
+	job := r.tracker.describeJob(j.JobSpec)
+	if last := r.tracker.results.LastOfJob(job.Line, job.Patterns); last != nil && last.ID == j.Record.ID {
+		return nil // the job had these patterns, so another attempt would not return the file either
+	}
+	return &rules.LostResult{Cause: rules.Unreturned, Text: j.Record.LostFiles[i] + " was left on another machine"}
+}
+
+// checkReplaced returns the error of checkReused if another attempt has overwritten a file that the program wrote.
+func (r *Recorder) checkReplaced(j *Job) error {
 	files := j.Record.Files
 	if j.Target != nil && j.Record.WroteTarget {
 		files = append(slices.Clip(files), journal.File{Name: j.Target.Name, Role: journal.Returned})
@@ -336,8 +359,8 @@ func (r *Recorder) findReplacedResult(j *Job) *rules.LostResult {
 		if !now.Exists() || now.HasSameSizeAndMtime(f.Stamp) {
 			continue
 		}
-		if loss := r.tracker.checkReused(j, f.Name, now); loss != nil {
-			return loss
+		if err := r.tracker.checkReused(j, f.Name, now); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package run
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,8 @@ func (e *engine) explainJob(ctx context.Context, j *Job) (action, why string) {
 		if err != nil || j.Reason != rules.Reuse {
 			break
 		}
-		if !errors.As(e.backend.(*localBackend).verify(j), &loss) {
+		if verifyErr := e.backend.Verify(j); !errors.As(verifyErr, &loss) {
+			err = cmp.Or(verifyErr, e.guard.judge(j))
 			break
 		}
 	}

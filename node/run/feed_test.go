@@ -33,7 +33,7 @@ func TestResume_newJobStartsBeforeEarlierOutputsArePrinted(t *testing.T) {
 		command := []string{"sh", "-c", `test $0 -lt 40 || { test -e fixed && : >started; } && echo $0`, "{}"}
 		m.run(t, 1, Config{Inputs: numbers(40)}, command...)
 		want := m.stdout.String() + "40\n"
-		if err := os.WriteFile("fixed", nil, 0o600); err != nil {
+		if err := os.Mkdir("fixed", 0o700); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -23,7 +23,7 @@ type JobSpec struct {
 	Hash       journal.Hash
 	Words      []string           // the command with the input inserted verbatim, from which the key derives
 	Args       []string           // the command as it is executed
-	IsQuoted   bool               // the input is quoted in a shell script
+	IsQuoted   bool               // the input is quoted throughout a shell script, even as the first word of a command
 	Target     *output.Target     // the file of --out; nil means stdout
 	Returns    []fileglob.Pattern // see Config.Return
 	invalid    error              // why the input cannot become a command
@@ -106,6 +106,7 @@ type attempts struct {
 	isOutputCell  map[string]bool   // see findOutputCells
 	// leftByFailure has the declared results that the failed attempts have written, as they left them.
 	leftByFailure []journal.File
+	returned      []journal.File // see claimReturned
 	// These two describe the successful attempt: whether an input changed while it ran, which puts its results in doubt, and
 	// the doubts of an earlier success about results that it has not touched.
 	hasReplacedInput bool
@@ -114,6 +115,7 @@ type attempts struct {
 	entry *journal.Attempt
 	// namesToBackUp lists the results to rename to backups before the first attempt. See rules.Decision.
 	namesToBackUp []string
+	outdated      []string // see rules.Decision
 }
 
 func newJob(s *JobSpec) *Job {

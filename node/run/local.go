@@ -102,8 +102,7 @@ func (b *localBackend) Restore(_ context.Context, j *Job) error {
 	return b.recorder.NoteDelivered(j)
 }
 
-// verify is Restore without any change to the files.
-func (b *localBackend) verify(j *Job) error {
+func (b *localBackend) Verify(j *Job) error {
 	if isComplete, err := b.recorder.CheckFiles(j); isComplete || err != nil {
 		return err
 	}

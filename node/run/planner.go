@@ -80,7 +80,7 @@ func (p *Planner) reuseQuickly(j *Job) (isReused, isDone bool) {
 	}
 
 	d := rules.Plan(f)
-	if d.Reason != rules.Reuse || p.restoreQuoting(j, last) != nil {
+	if d.Reason != rules.Reuse || len(f.ChangedFiles) > 0 || p.restoreQuoting(j, last) != nil {
 		return false, true
 	}
 
@@ -112,9 +112,15 @@ func (p *Planner) skip(j *Job, d rules.Decision) {
 	if len(d.Changes) > 0 {
 		p.resultWarnings.warn(p.cfg.describeOutdated(d.Changes, d.Reason))
 	}
-	if d.Reason == rules.Purged && !target.Exists() {
-		p.resultWarnings.warn(j.Name + " has no output: its job was purged, and with --key no job runs twice")
+	if d.Reason != rules.Purged {
+		return
 	}
+
+	problem := j.Name + " has no output"
+	if target.Exists() {
+		problem = j.OutputName() + " cannot be checked"
+	}
+	p.resultWarnings.warn(problem + ": its job was purged, and with --key no job runs twice")
 }
 
 // errPlanAgain means that the facts about a job have changed: it adopted the record of another run, or another invocation
@@ -174,6 +180,9 @@ func (p *Planner) gatherFacts(j *Job, last *journal.Record, input journal.Stamp)
 	}
 	if parts := p.attachments.releasedParts; parts != nil && last != nil && last.State == journal.Done && last.Recipe != f.Recipe {
 		f.HasReleasedRecipe = last.Recipe == hashRecipe(j.JobSpec, parts())
+	}
+	if last != nil && p.cfg.Update && p.cfg.Key == "" {
+		f.ChangedFiles = p.changes.version.selectFiles(p.changes.changedSinceRecord(last))
 	}
 	if last != nil && p.cfg.Node == "" { // results at a node expire by the node's own retention period
 		f.Age = time.Since(last.Time)
@@ -235,6 +244,7 @@ func (p *Planner) tryAdmit(ctx context.Context, j *Job, last *journal.Record, lo
 		if d.Reason == rules.UpToDate {
 			p.update.accept(j.JobSpec, f.Update)
 			renewer{p.update.tracker}.retainSkipped(f.Update)
+			p.update.tracker.markWritersCurrent(f.Update)
 		}
 		p.skip(j, d)
 		return nil
@@ -259,6 +269,7 @@ func (p *Planner) tryAdmit(ctx context.Context, j *Job, last *journal.Record, lo
 	j.ID = r.ID
 	j.Reason = d.Reason
 	j.attempts.namesToBackUp = d.SetAside
+	j.attempts.outdated = d.Outdated
 	j.Origin = FromAttempt
 	return nil
 }
@@ -286,7 +297,7 @@ func (p *Planner) Stamp(ctx context.Context, j *Job, known journal.Stamp) (journ
 }
 
 // hashRecipe returns a hash of everything but the input that determines a job's result. A new version
-// of a script does not count: finished results are kept, with a notice.
+// of a script does not count; see resumeGuard.
 func hashRecipe(j *JobSpec, attachments []string) string {
 	parts := make([]string, 0, 16)
 	parts = append(parts, strconv.FormatBool(j.Input.IsFile))

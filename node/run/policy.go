@@ -37,6 +37,11 @@ type Policy struct {
 	// TracksFiles makes directories count as inputs, syncs the record of a job that has changed its input, and
 	// reports the files that a job has left on a host.
 	TracksFiles bool
+	// RefusesOutdated refuses a resume that would reuse an outdated result; see rules.JudgeResume.
+	RefusesOutdated bool
+	// FailsOnLoss fails a job whose program has exited with 0 if a child was killed, or if a changed file is not returned
+	// because all jobs need it.
+	FailsOnLoss bool
 
 	// PrintsInOrder prints stdout from the journal, in the order of the inputs. Otherwise the Sink gets it
 	// when the attempt ends.
@@ -74,5 +79,6 @@ func runPolicy(cfg *Config) Policy {
 	return Policy{
 		Retry:       rules.Retry{Retries: cfg.Retries},
 		NeedsRecord: true, TracksFiles: true, PrintsInOrder: !cfg.LineBuffer, PrintsCutOff: true, AnnouncesResume: true,
+		RefusesOutdated: true, FailsOnLoss: true,
 	}
 }

@@ -57,10 +57,7 @@ func (p *Printer) endAttempt(j *Job, x *execution, isLast bool) error {
 	}
 
 	err := p.sink.End(&x.Execution)
-	if warning := x.Warning(); warning != "" {
-		if len(x.Killed) > 0 || x.HasSurvivor {
-			warning += "; --wait-children waits without a limit"
-		}
+	if warning := x.Warning(); warning != "" && !p.policy.FailsOnLoss {
 		p.resultWarnings.warn(j.Name + ": " + warning)
 	}
 

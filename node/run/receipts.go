@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"workmanager/jobs"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/rules"
@@ -18,7 +19,8 @@ const maxOriginalBytes, maxTotalOriginalBytes = 64 << 10, 16 << 20
 
 // Receipts tracks which job returned each file from a host, in this or an earlier invocation of the command.
 type Receipts struct {
-	ledger *ledger
+	ledger    *ledger
+	isCurrent func(jobs.ID) bool // see resultTracker.markCurrent
 
 	// mu guards the rest. It is held while a job's files are renamed into place, so that no other job replaces them
 	// unnoticed.
@@ -34,6 +36,7 @@ type Receipts struct {
 // receipt describes the latest file that was returned under a name.
 type receipt struct {
 	job         journal.Hash
+	id          jobs.ID
 	role        journal.Role
 	size, mtime int64
 }
@@ -64,7 +67,7 @@ func (r *Receipts) enter(record *journal.Record) {
 		if last, ok := r.byName[f.Name]; !ok || last.job != record.Job {
 			r.byJob[record.Job] = append(r.byJob[record.Job], f.Name)
 		}
-		r.byName[f.Name] = receipt{record.Job, f.Role, f.Stamp.Size, f.Stamp.Mtime}
+		r.byName[f.Name] = receipt{record.Job, record.ID, f.Role, f.Stamp.Size, f.Stamp.Mtime}
 	}
 }
 
@@ -145,6 +148,8 @@ func isReturnedDir(j *JobSpec, dir string) bool {
 func (r *Receipts) FindOccupant(job journal.Hash, name string, now journal.Stamp) rules.Occupant {
 	last, isKnown := r.byName[name]
 	switch isUnchanged := isKnown && last.matches(now); {
+	case isUnchanged && last.job != job && r.isCurrent(last.id):
+		return rules.OfCurrentJob
 	case isUnchanged && last.job != job:
 		return rules.OfOtherJob
 	case isUnchanged && last.role != journal.Returned:

@@ -143,6 +143,9 @@ func (r *Recorder) judgeAttempt(j *Job, x *execution) {
 
 	e, record := r.gatherEvidence(j, x), j.Record
 	v := rules.Judge(e)
+	if v.Err == nil {
+		v.Err = r.tracker.claimReturned(j, v.Files)
+	}
 	x.verdict, x.Err = v, v.Err
 	record.Attempt = x.describe(r.cfg.Worker)
 	if x.Err != nil {

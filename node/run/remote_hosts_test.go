@@ -113,6 +113,63 @@ func TestHosts_getVariablesAndReturnFiles(t *testing.T) {
 	})
 }
 
+// Guarantee: run.
+func TestHosts_resultArrivesOrJobFails(t *testing.T) {
+	tier.Slow(t)
+	m := newTestbed(t)
+	installOnHosts(t)
+	sh := "env TMPDIR=" + t.TempDir() + " sh"
+
+	m.test(t, "a file that is named after the input is not declared", func(t *testing.T) {
+		m.runOnHosts(t, 1, Config{Inputs: abc[:1], Retries: 2}, `cp {} {}.out; echo done`, sh)
+		m.expect(t, "", "the program changed a.out", "add --return", "!retry")
+	})
+	m.test(t, "an edit keeps the size and the mtime", func(t *testing.T) {
+		m.runOnHosts(t, 0, Config{Inputs: abc[:1], Return: []string{"{}"}}, `cp -p {} old; echo A >{}; touch -r old {}; rm old`, sh)
+		expectFile(t, "a", "A\n")
+	})
+	m.test(t, "a file of --with changes", func(t *testing.T) {
+		writeFile(t, "res/a.csv", "old\n")
+		cfg := Config{Inputs: abc[:1], With: []string{"."}, Return: []string{"res/{}.*"}, Retries: 2}
+		m.runOnHosts(t, 1, cfg, `echo new >res/{}.csv; : >res/{}.log`, sh)
+		m.expect(t, "", "refusing to replace res/a.csv", "!retry")
+		m.runOnHosts(t, 0, cfg, `echo old >res/{}.csv; : >res/{}.log`, sh)
+		expectFile(t, "res/a.log", "")
+	})
+	m.test(t, "two jobs return one name", func(t *testing.T) {
+		cfg := Config{Inputs: abc[:2], Return: []string{"res"}, Retries: 2}
+		for range 2 {
+			m.runOnHosts(t, 1, cfg, `mkdir -p res; cp {} res/all`, sh)
+			m.expect(t, "", "FAILED b: res/all is the result of another job too", "!retry")
+			expectFile(t, "res/all", "a\n")
+		}
+	})
+	for name, cfg := range map[string]Config{"key": {Key: "k"}, "update": {Update: true}} {
+		m.test(t, "a left file is declared under "+name, func(t *testing.T) {
+			cfg.Inputs = abc[:1]
+			for _, step := range []struct {
+				pattern string
+				reused  int
+			}{{"{}.1", 0}, {"{}.1", 1}, {"{}.[12]", 0}, {"{}.[12]", 1}} {
+				cfg.Return = []string{step.pattern}
+				if sum := m.runOnHosts(t, 0, cfg, `tee {}.1 {}.2 scratch <{} >/dev/null`, sh); sum.Before != step.reused {
+					t.Fatalf("%+v: got %+v", step, sum)
+				}
+			}
+			expectFile(t, "a.2", "a\n")
+		})
+	}
+	m.test(t, "a key repeats no job for a file that the user has removed", func(t *testing.T) {
+		cfg := Config{Inputs: abc[:1], Key: "removed", Return: []string{"{}.1"}}
+		m.runOnHosts(t, 0, cfg, `cp {} {}.1`, sh)
+		remove(t, "a.1")
+		cfg.Return = []string{"{}.[12]"}
+		if sum := m.runOnHosts(t, 0, cfg, `cp {} {}.1`, sh); sum.Before != 1 {
+			t.Errorf("got %+v, want the job to be reused", sum)
+		}
+	})
+}
+
 func testHostFiles(t *testing.T, m *testbed, sh string) {
 	m.test(t, "stdin, stdout and stderr are those of a local job", func(t *testing.T) {
 		large := string(bytes.Repeat([]byte("\x00\xff\r\n"), 1<<20))
@@ -133,14 +190,14 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		m.expect(t, "", `no regular file that matches --return "a.out"`)
 	})
 	m.test(t, "files that no pattern matches fail a silent job without a retry", func(t *testing.T) {
-		sum := m.runOnHosts(t, 1, Config{Inputs: abc, Retries: 2}, `mkdir __pycache__; : >__pycache__/x; test {} = a || : >{}.out; test {} != c || echo c`, sh)
-		if m.expect(t, "c\n", "printed nothing and changed b.out", "!retry"); len(sum.LostFiles) != 1 || sum.LostFiles[0] != "c.out" {
-			t.Errorf("the lost files are %q, want c.out", sum.LostFiles)
+		sum := m.runOnHosts(t, 1, Config{Inputs: abc, Retries: 2}, `mkdir __pycache__; : >__pycache__/x; case {} in b) : >sim.log;; c) : >sim.log; echo c; esac`, sh)
+		if m.expect(t, "c\n", "FAILED b: the program changed sim.log", "!retry"); len(sum.LostFiles) != 1 || sum.LostFiles[0] != "sim.log" {
+			t.Errorf("the lost files are %q, want sim.log", sum.LostFiles)
 		}
 	})
 	m.test(t, "a removal on a host is not a result", func(t *testing.T) {
 		m.runOnHosts(t, 1, Config{Inputs: abc[:1]}, `rm {}`, sh)
-		m.expect(t, "", "printed nothing and changed a")
+		m.expect(t, "", "the program changed a")
 	})
 	m.test(t, "a missing local file suggests --with", func(t *testing.T) {
 		m.runOnHosts(t, 1, Config{Inputs: abc[:1]}, `cat {} b`, sh)
@@ -162,7 +219,7 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		expectFile(t, "lib/deep/data", "data")
 	})
 	m.test(t, "a host waits for the process group, and names what it kills", func(t *testing.T) {
-		m.runOnHosts(t, 0, Config{Inputs: abc[:1], Return: []string{"late"}}, leavesChildren, sh)
+		m.runOnHosts(t, 1, Config{Inputs: abc[:1], Return: []string{"late"}}, leavesChildren, sh)
 		m.expect(t, "", "killed sleep (pid ")
 		expectFile(t, "late", "late\n")
 	})
@@ -181,7 +238,7 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		if err := errors.Join(os.Symlink("tool", "alias"), os.Symlink(outside, "out")); err != nil {
 			t.Fatal(err)
 		}
-		for name, want := range map[string]string{"tool": "never returned", "alias": "refusing to replace alias", "out/x": "outside the current directory"} {
+		for name, want := range map[string]string{"tool": "refusing to replace tool", "alias": "refusing to replace alias", "out/x": "outside the current directory"} {
 			m.runOnHosts(t, 1, Config{Inputs: lines(name), Return: []string{strings.Replace(name, "out/", "o*/", 1)}}, "./tool", sh)
 			m.expect(t, "", want)
 		}
@@ -206,7 +263,7 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		const script = `test {} != c || test -e ok && cp {} {}.out && echo {} >&2`
 		cfg := Config{Inputs: abc, Return: []string{"{}.out"}}
 		m.runOnHosts(t, 1, cfg, script, sh)
-		writeFile(t, "ok", "")
+		writeFile(t, "ok/file", "")
 		if err := os.Remove("b.out"); err != nil {
 			t.Fatal(err)
 		}

@@ -94,15 +94,15 @@ func TestRun_updateKeepsRecordsWhileTheyAreUsed(t *testing.T) {
 	} {
 		m := newTestbed(t)
 		m.test(t, name, func(t *testing.T) {
-			const script = "cat ref >{1}.res; echo {2} >>{1}.res"
-			writeFile(t, "ref", "old\n")
+			const script = "echo $REF >{1}.res; echo {2} >>{1}.res"
+			t.Setenv("REF", "old")
 			m.runRows(t, cfg, "x,1\ny,2\n", script, 2, "")
-			writeFile(t, "ref", "new\n")
+			t.Setenv("REF", "new")
 			for range 5 {
 				m.passDays(t, 14)
-				m.runRows(t, cfg, "x,1\ny,2\n", script, 0, "ref changed")
+				m.runRows(t, cfg, "x,1\ny,2\n", script, 0, "$REF changed")
 			}
-			m.runRows(t, cfg, "x,1\ny,3\n", script, 1, "ref changed")
+			m.runRows(t, cfg, "x,1\ny,3\n", script, 1, "$REF changed")
 			expectFile(t, "y.res", "new\n3\n")
 		})
 	}

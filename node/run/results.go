@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/pool"
@@ -39,6 +40,8 @@ type resultTracker struct {
 	author    *journal.Author           // describes this invocation in the attempts that it records
 	running   map[*Job]*journal.Attempt // the attempts with patterns of --return
 	abandoned []abandonedAttempt
+	current   map[jobs.ID]bool            // see markCurrent
+	claimed   map[string]*journal.Attempt // by their --return files, the successes that are not recorded yet
 }
 
 // abandonedAttempt is an attempt that the run has stopped waiting for, on a host that shares this file system.
@@ -144,6 +147,9 @@ func (b *resultTracker) begin(j *Job) error {
 	}
 	a := b.newAttempt(j, journal.Started)
 	a.Ctime = latestCtime(listPriorResults(j))
+	a.Inputs = b.listCreated(j.JobSpec, a)
+	b.markCurrent(j.ID)
+
 	b.mu.Lock()
 	b.abandoned = slices.DeleteFunc(b.abandoned, func(old abandonedAttempt) bool { return old.job == j })
 	b.mu.Unlock()
@@ -276,7 +282,7 @@ func (b *resultTracker) endDone(j *Job) error {
 	a.Began = started.Began
 	a.IsShared = started.IsShared
 	a.InputChange, a.Doubts = record.InputChange, record.Doubts
-	a.Inputs = b.listInputs(j.JobSpec, record.Input, record.Files)
+	a.Inputs = append(b.listInputs(j.JobSpec, record.Input, record.Files), started.Inputs...)
 	if j.Target != nil {
 		target := journal.File{Name: b.dir.resultName(j.Target.Name), Stamp: journal.Stat(j.Target.Name), Role: journal.Returned}
 		if !record.WroteTarget {
@@ -287,21 +293,13 @@ func (b *resultTracker) endDone(j *Job) error {
 		a.Files = append(a.Files, target)
 	}
 
-	before := stampsByName(listPriorResults(j))
+	a.Files = append(a.Files, j.attempts.returned...)
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, f := range record.Files {
-		if f.Role != journal.Returned {
-			continue
-		}
-		was := before[f.Name]
-		f.Name = b.dir.resultName(f.Name)
-		if j.Arrivals != nil {
-			f.Role = journal.Received
-		}
-		a.Files = append(a.Files, f)
-		if f.Stamp != was && b.hasCollided(j, a, f, was) {
-			b.warnOfCollision(f.Name)
+	for _, f := range j.attempts.returned {
+		if other := b.claimed[f.Name]; other != nil && other.Job == j.Hash {
+			delete(b.claimed, f.Name)
 		}
 	}
 	return b.append(a)

@@ -130,7 +130,8 @@ func (m *testbed) expectLargest(t *testing.T, sum Summary, host string) {
 
 var abc = input.Files{"a", "b", "c"}
 
-// logged is a script that logs its input, prints the file, and fails for c until there is a file "ok".
+// logged is a script that logs its input, prints the file, and fails for c until "ok" exists. Tests create a
+// directory of that name, since a new file would be a change of the command.
 const logged = `printf '%s ' {} >>log; test {} != c || test -e ok && cat {}`
 
 // Guarantee: run.
@@ -173,7 +174,7 @@ func testOutputFiles(t *testing.T, m *testbed) {
 		}); err != nil {
 			t.Error(err)
 		}
-		writeFile(t, "ok", "")
+		writeFile(t, "ok/file", "")
 		if err := os.Remove("out/b"); err != nil {
 			t.Fatal(err)
 		}
@@ -223,10 +224,6 @@ func testCommands(t *testing.T, m *testbed) {
 	m.test(t, "the summary and the node have the usage of a failed job", func(t *testing.T) {
 		sum := m.run(t, 1, Config{Inputs: lines("1", "192", "2")}, "sh", "-c", largeIf192)
 		m.expectLargest(t, sum, exec.Hostname())
-	})
-	m.test(t, "other lines are inserted with one warning", func(t *testing.T) {
-		m.run(t, 0, Config{Inputs: lines("echo 1; echo 2", "echo 3 | cat")}, "sh", "-c", "{}")
-		m.expect(t, "1\n2\n3\n", `"echo 1; echo 2" contains shell syntax`, "!echo 3")
 	})
 	m.test(t, "another placeholder", func(t *testing.T) {
 		m.run(t, 0, Config{Inputs: abc[:1], Placeholder: "@"}, "echo", "interface{}", "@", "{1}")
@@ -288,7 +285,7 @@ func testResume(t *testing.T, m *testbed) {
 	}
 	m.test(t, "one file alone does not erase the larger run", func(t *testing.T) {
 		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", logged)
-		writeFile(t, "ok", "")
+		writeFile(t, "ok/file", "")
 		m.run(t, 0, Config{Inputs: abc[2:]}, "sh", "-c", logged)
 		if runs := unfinished(t); len(runs) != 1 || runs[0].Done != 2 {
 			t.Errorf("unfinished: %+v", runs)
@@ -304,7 +301,7 @@ func testResume(t *testing.T, m *testbed) {
 	})
 	m.test(t, "jobs whose file is gone are forgotten", func(t *testing.T) {
 		m.run(t, 1, Config{Inputs: abc}, "sh", "-c", "test {} != c || test -e ok && rm {}")
-		writeFile(t, "ok", "")
+		writeFile(t, "ok/file", "")
 		m.run(t, 0, Config{Inputs: abc[2:]}, "sh", "-c", "test {} != c || test -e ok && rm {}")
 		if runs := unfinished(t); len(runs) != 0 {
 			t.Errorf("unfinished: %+v", runs)
@@ -314,7 +311,7 @@ func testResume(t *testing.T, m *testbed) {
 		writeFile(t, "x; touch y", "")
 		for range 2 {
 			m.run(t, 1, Config{Inputs: lines("x; touch y", "absent")}, "sh", "-c", "rm {}")
-			m.expect(t, "", "FAILED absent", "!shell syntax")
+			m.expect(t, "", "FAILED absent")
 		}
 	})
 	m.test(t, "fresh starts over, for its own inputs", func(t *testing.T) {
@@ -330,8 +327,9 @@ func testResume(t *testing.T, m *testbed) {
 			writeFile(t, "tool", "#!/bin/sh\ntest $1 != c && echo old\n")
 			m.run(t, 1, Config{Inputs: abc}, command...)
 			writeFile(t, "tool", "#!/bin/sh\necho new\n")
-			sum := m.run(t, 0, Config{Inputs: abc}, command...)
-			if m.expect(t, "old\nold\nnew\n", "tool changed; 2 results from the old version", "!log"); sum.Outdated != 2 || len(sum.Changed) != 1 {
+			m.expectRefusal(t, Config{Inputs: abc}, "tool changed since", command...)
+			sum := m.run(t, 0, Config{Inputs: abc, Resume: true}, command...)
+			if m.expect(t, "old\nold\nnew\n", "!warning"); sum.Outdated != 2 || len(sum.Changed) != 1 {
 				t.Errorf("%q: got %+v", command, sum)
 			}
 		}

@@ -13,11 +13,11 @@ import (
 // after the script has exited, and the other does not end.
 const leavesChildren = `exec >/dev/null 2>&1; (while kill -0 $$; do sleep 0.01; done; echo late >late) & sleep 600 &`
 
-func TestRun_waitsForTheProcessGroupAndNamesWhatItKills(t *testing.T) {
+func TestRun_waitsForTheProcessGroupAndFailsIfItKills(t *testing.T) {
 	m := newTestbed(t)
 	m.test(t, "local", func(t *testing.T) {
-		m.run(t, 0, Config{Inputs: abc[:1]}, "sh", "-c", leavesChildren)
-		m.expect(t, "", "killed sleep (pid ")
+		m.run(t, 1, Config{Inputs: abc[:1], Retries: 2}, "sh", "-c", leavesChildren)
+		m.expect(t, "", "FAILED a: killed sleep (pid ", "make the program wait for its children", "!retry", "!warning")
 		expectFile(t, "late", "late\n")
 	})
 }

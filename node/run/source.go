@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"workmanager/node/run/input"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/output"
 )
@@ -23,11 +24,16 @@ type jobSource struct {
 
 // jobs yields a job for each input. An error concerns the whole run, and ends the sequence.
 func (s *jobSource) jobs(ctx context.Context, targets *output.Targets) iter.Seq2[*JobSpec, error] {
+	return s.jobsOf(ctx, s.cfg.Inputs, targets)
+}
+
+// jobsOf is like jobs, for other inputs than the run's.
+func (s *jobSource) jobsOf(ctx context.Context, inputs input.Source, targets *output.Targets) iter.Seq2[*JobSpec, error] {
 	return func(yield func(*JobSpec, error) bool) {
 		seed, occurrences := maphash.MakeSeed(), map[uint64]int32{} // keyed by hash: the names would cost far more memory
 		// If --out has no placeholder, only one job is allowed. It is held back until the inputs have ended.
 		var only *JobSpec
-		for r, err := range s.cfg.Inputs.Records(ctx) {
+		for r, err := range inputs.Records(ctx) {
 			if err == nil && only != nil {
 				err = fmt.Errorf("--out %s names the same file for both %q and %q; add a placeholder, as in --out '{.}.out'", s.cfg.Out, only.Name, r.Name())
 			}

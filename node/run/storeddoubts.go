@@ -20,7 +20,7 @@ import (
 var doubtTexts = map[journal.DoubtKind]string{
 	journal.InputReplaced:  "its input changed while its job ran",
 	journal.Unwritten:      "its job did not write it",
-	journal.Outdated:       "its job did not write it again after its inputs had changed",
+	journal.Outdated:       "its job did not write it again after its inputs or its command had changed",
 	journal.LeftOnHost:     "its job left files on another machine",
 	journal.KilledChildren: "its program exited before its children",
 	journal.Unwatched:      "its job ran before a change of a file that was not watched then",

@@ -158,16 +158,38 @@ func (c *Config) outdatedHint(changed []string, why rules.Reason) string {
 func (v *inputScanner) announceResume(s *inputScan) {
 	restart := v.cfg.restartHint()
 	if s.resumed > 0 && v.ledger.past.IsUnfinished {
-		count := jobs.Plural(s.done, "job")
+		done := s.done - v.countRemade(s.versions)
+		count := jobs.Plural(done, "job")
 		if s.total >= 0 {
-			count = jobs.Commas(int64(s.done)) + " of " + jobs.Plural(s.total, "job")
+			count = jobs.Commas(int64(done)) + " of " + jobs.Plural(s.total, "job")
 		}
 		began := v.ledger.past.Began.Local().Format(time.DateTime)
 		v.cfg.Observer.Notice(fmt.Sprintf("resuming the run that began at %s: %s already done; %s", began, count, restart))
 	}
+	if v.cfg.Key != "" {
+		v.warnOfOldVersions(s.versions)
+	}
+	v.announceCutOff(s.cutOff)
+}
+
+// countRemade returns how many results --update is expected to make again, since a file of the command has changed.
+func (v *inputScanner) countRemade(versions map[string]int) (count int) {
+	if !v.cfg.Update || v.cfg.Key != "" {
+		return 0
+	}
+	for version, n := range versions {
+		if len(v.changes.version.selectFiles(v.changes.changedSince(version))) > 0 {
+			count += n
+		}
+	}
+	return count
+}
+
+// warnOfOldVersions warns of the results that a key keeps from other versions of the command.
+func (v *inputScanner) warnOfOldVersions(versions map[string]int) {
 	var outdated int
 	var changed []string
-	for version, n := range s.versions {
+	for version, n := range versions {
 		if names := v.changes.changedSince(version); len(names) > 0 {
 			outdated += n
 			changed = rules.MergeNames(changed, names)
@@ -176,7 +198,6 @@ func (v *inputScanner) announceResume(s *inputScan) {
 	if outdated > 0 {
 		v.resultWarnings.warn(OutdatedText(outdated, changed) + "; " + v.cfg.outdatedHint(changed, rules.Reuse))
 	}
-	v.announceCutOff(s.cutOff)
 }
 
 func (v *inputScanner) announceCutOff(hashes []journal.Hash) {

@@ -67,6 +67,7 @@ func (c *updateChecker) readUpdateFacts(j *JobSpec, files []journal.File) *rules
 		u.Results = append(u.Results, results)
 	}
 
+	u.NamedResults = c.tracker.listNamedResults(j)
 	u.IsPartMissing = isPartMissing(u)
 	u.NewestInput = c.findNewestInput(j, files, written, u.Last)
 	return u
@@ -84,6 +85,27 @@ func (c *updateChecker) withoutResultsOfOthers(j *JobSpec, p fileglob.Pattern, m
 	return slices.DeleteFunc(matches, func(f journal.File) bool {
 		return c.tracker.findWriter(c.tracker.dir.resultName(f.Name), f.Stamp) == nil && c.owners.isOfOtherJob(j, p, f.Name)
 	})
+}
+
+// listNamedResults returns the results of --return that a job's input or one of its cells names.
+func (b *resultTracker) listNamedResults(j *JobSpec) (names []string) {
+	for _, field := range j.Input.Fields {
+		glob := fileglob.Escape(b.dir.Relative(field))
+		if slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Glob == glob }) {
+			names = append(names, b.dir.resultName(field))
+		}
+	}
+	return names
+}
+
+// listCreated returns the entries for journal.Attempt.HasCreated, before the attempt a starts.
+func (b *resultTracker) listCreated(j *JobSpec, a *journal.Attempt) (files []journal.File) {
+	for _, name := range b.listNamedResults(j) {
+		if !Exists(name) || b.results.LastOfJob(a.Line, a.Patterns).HasCreated(name) {
+			files = append(files, journal.File{Name: name, Role: journal.Returned})
+		}
+	}
+	return files
 }
 
 // findMatchedInputs returns the possible inputs of a job that a --return pattern matches through a wildcard or a
@@ -145,6 +167,7 @@ func (c *updateChecker) readResult(j *JobSpec, f journal.File, u *rules.UpdateFa
 	case r.Writer == nil:
 	case r.Writer.State == journal.Done:
 		r.Changes = c.findChanges(r.Writer.Author)
+		r.ChangedFiles = c.tracker.version.selectFiles(r.Changes)
 		if hasDroppedCell(c.tracker.command, j, r.Writer.Author.Programs) {
 			r.Changes = rules.MergeNames(r.Changes, []string{emptyCellChange})
 		}

@@ -210,6 +210,27 @@ func (v *commandVersion) listPrograms() []string {
 	return rules.MergeNames(slices.Collect(maps.Keys(v.programs)), v.missedPrograms)
 }
 
+// selectFiles returns the scripts and the other files that the command names among some changes. It omits variables,
+// functions and programs on the PATH.
+func (v *commandVersion) selectFiles(changes []string) []string {
+	return slices.DeleteFunc(slices.Clone(changes), func(name string) bool {
+		i := slices.IndexFunc(v.watched.all, func(f commandFile) bool { return f.name == name })
+		if i >= 0 {
+			return len(v.watched.all[i].found) == 0 && isFoundOnPath(name)
+		}
+		return v.programs[name] == "" || isFoundOnPath(name)
+	})
+}
+
+// isFoundOnPath reports whether a word names a program on the PATH, and no file in the current directory.
+func isFoundOnPath(word string) bool {
+	if info, err := os.Stat(word); err == nil && info.Mode().IsRegular() {
+		return false
+	}
+	_, err := exec.LookPath(word)
+	return err == nil
+}
+
 // findPresumedScript returns the word that fingerprintPrograms takes for a script only because it follows the $0 of an inline
 // script, as in "sh -c SCRIPT sh run.log", or "". Such a file may as well be one that the jobs write.
 func findPresumedScript(words []string, parsed *template.Command) string {
@@ -292,6 +313,21 @@ type changeFinder struct {
 	ledger   *ledger
 	baseline *baseline
 	family   string // see journal.Invocation
+
+	bySegment sync.Map // caches changedSinceRecord
+}
+
+// changedSinceRecord returns the files and variables that have changed since a record was written.
+func (c *changeFinder) changedSinceRecord(r *journal.Record) []string {
+	if r.Source == nil || r.Source.Invocation == nil || r.Source.Invocation.Version == c.version.hash {
+		return nil
+	}
+	names, ok := c.bySegment.Load(r.Source)
+	if !ok {
+		names = c.changedFrom(r.Source.Invocation.Programs)
+		c.bySegment.Store(r.Source, names)
+	}
+	return names.([]string)
 }
 
 // changedSince returns the files and variables that have changed since an earlier version, if that is known.

@@ -31,8 +31,7 @@ func TestRun_fileThatJobsWriteIsNoChange(t *testing.T) {
 			m.run(t, 1, Config{Inputs: abc}, command...)
 			m.expect(t, "old\nold\n", "!changed")
 			writeFile(t, "ref", "new\n")
-			m.run(t, 1, Config{Inputs: abc}, command...)
-			m.expect(t, "old\nold\n", "ref changed; 2 results from the old version kept", "!log")
+			m.expectRefusal(t, Config{Inputs: abc}, "ref changed since", command...)
 		})
 	})
 }
@@ -216,22 +215,21 @@ func TestRun_hintKeepsResultsAndEndsWarning(t *testing.T) {
 		follow     func(*testing.T, *Config)
 	}{
 		{name: "update", hint: "end this warning, touch the results", cfg: Config{Update: true, Out: "{}.out"}, follow: touch},
-		{name: "resume", hint: "ends when this run has finished", failures: 1},
 		{name: "resume with update", hint: "touch the results and let this run finish", cfg: Config{Update: true, Out: "{}.out"}, failures: 1, follow: touch},
 		{name: "key", hint: "use another --key with --update", cfg: Config{Key: "k", Out: "{}.out"}, follow: func(t *testing.T, cfg *Config) {
 			touch(t, cfg)
 			cfg.Key = "other"
 			cfg.Update = true
 		}},
-		{name: "key with stdout", hint: "undoing the change", cfg: Config{Key: "stdout"}, follow: func(t *testing.T, _ *Config) { writeFile(t, "ref", "old") }},
+		{name: "key with stdout", hint: "undoing the change", cfg: Config{Key: "stdout"}, follow: func(t *testing.T, _ *Config) { t.Setenv("REF", "old") }},
 	} {
 		m.test(t, tc.name, func(t *testing.T) {
 			cfg := tc.cfg
 			cfg.Inputs = abc[:2+tc.failures]
-			command := sh("cat ref {}; test {} != c || test -d fixed")
-			writeFile(t, "ref", "old")
+			command := sh(": $REF; cat {}; test {} != c || test -d fixed")
+			t.Setenv("REF", "old")
 			m.run(t, tc.failures, cfg, command...)
-			writeFile(t, "ref", "new")
+			t.Setenv("REF", "new")
 			expectWarning(t, m.run(t, tc.failures, cfg, command...), tc.hint)
 			if tc.follow != nil {
 				tc.follow(t, &cfg)
@@ -248,10 +246,10 @@ func TestRun_hintKeepsResultsAndEndsWarning(t *testing.T) {
 func TestRun_hintStartsOverUnderKeyWithUpdate(t *testing.T) {
 	m := newTestbed(t)
 	m.test(t, "local", func(t *testing.T) {
-		const script, hint = "cat ref", "another --key without --update starts over"
-		writeFile(t, "ref", "old")
+		const script, hint = "printf $REF", "another --key without --update starts over"
+		t.Setenv("REF", "old")
 		m.runLogged(t, Config{Out: "{}.out", Key: "first", Update: true}, script, "abc")
-		writeFile(t, "ref", "new")
+		t.Setenv("REF", "new")
 		m.runLogged(t, Config{Out: "{}.out", Key: "first", Update: true}, script, "", hint)
 		m.runLogged(t, Config{Out: "{}.out", Key: "second", Update: true}, script, "", hint)
 		m.runLogged(t, Config{Out: "{}.out", Key: "third"}, script, "abc")
@@ -271,7 +269,9 @@ func TestRun_logAfterShellNameIsNoChangedScript(t *testing.T) {
 			expectWarning(t, run(isFresh), "")
 		}
 		writeFile(t, "run.log", "edited\n")
-		expectWarning(t, run(false), "run.log changed")
+		if sum := run(false); sum.Before != 0 {
+			t.Errorf("got %+v, want all jobs to run after the edit", sum)
+		}
 	})
 }
 
@@ -295,7 +295,6 @@ func TestRun_touchedResultIsWatchedAgain(t *testing.T) {
 			run(2, "")
 			for _, version := range []string{"2\n", "3\n"} {
 				writeFile(t, "ref", version)
-				run(0, "ref changed")
 				touch(t, "x.res")
 				touch(t, "y.res")
 				run(0, "")
@@ -307,7 +306,7 @@ func TestRun_touchedResultIsWatchedAgain(t *testing.T) {
 			run(1, "")
 			expectFile(t, "y.res", "3\nc\n")
 			script += "; :"
-			run(0, "the command changed")
+			run(2, "")
 		})
 	}
 }

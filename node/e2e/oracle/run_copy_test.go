@@ -81,7 +81,7 @@ func (m *oracleModel) reachesFault(name string, a *oracleAttempt) bool {
 
 // executeOnCopy runs a job in a directory that has only its inputs (rule 1), and returns its declared results.
 func (m *oracleModel) executeOnCopy(p *prediction, name string, a *oracleAttempt, env []string) (stdout string, ok bool) {
-	host := &oracleTree{t: m.loop.t, root: m.loop.abs("../ctl/private"), dir: "1", lr: m.loop.lr, env: []string{"CTL=" + m.loop.abs("../ctl")}}
+	host := &oracleTree{t: m.loop.t, root: m.loop.abs("../ctl/private"), dir: "1", lr: m.loop.lr, env: []string{"CTL=" + m.loop.abs("../ctl"), "LOOP=1"}}
 	defer os.RemoveAll(host.root)
 	sent := slices.AppendSeq([]string{"step", venvPython}, maps.Keys(a.before))
 	if m.is("second", "ref", "dot") && !m.omitsFile() {
@@ -91,7 +91,7 @@ func (m *oracleModel) executeOnCopy(p *prediction, name string, a *oracleAttempt
 	sentAt := host.clock
 	stdout, ok = host.execute(m.scenario, name, env...)
 
-	returned, isIncomplete := map[string]string{}, false
+	returned, isIncomplete, isNamedAfterInput := map[string]string{}, false, false
 	for _, path := range host.paths() {
 		path = strings.TrimPrefix(path, "../1/")
 		switch f := host.file(path); {
@@ -100,23 +100,21 @@ func (m *oracleModel) executeOnCopy(p *prediction, name string, a *oracleAttempt
 			returned[path] = f.content
 		default:
 			isIncomplete = true
+			isNamedAfterInput = isNamedAfterInput || path != "all.res"
 		}
 	}
-	if m.is("inplace", "remove") && ok {
-		isIncomplete = isIncomplete || len(returned) == 0
+	if m.is("inplace", "remove") && ok && len(returned) == 0 {
+		isIncomplete, isNamedAfterInput = true, true
 	}
 	if isIncomplete || m.is("inplace", "remove") {
 		p.warn(warnLeftOnHost, false) // required only after a success
 	}
-	hasOutput := stdout != "" || len(returned) > 0
+	declaresResults := !m.is("out", "") || !m.is("return", "")
 	switch {
 	case a.isCutOff:
 	case !ok:
 		m.placeFailed(name, returned)
-	case isIncomplete && !hasOutput:
-		if m.is("child", "daemon") { // the program itself has succeeded
-			p.warn(warnKilled, false)
-		}
+	case isIncomplete && !declaresResults && (stdout == "" || isNamedAfterInput), m.hasCollided(p):
 		return stdout, false
 	default:
 		a.hasLeftFiles = isIncomplete
@@ -126,6 +124,11 @@ func (m *oracleModel) executeOnCopy(p *prediction, name string, a *oracleAttempt
 		m.placeReturned(p, name, returned)
 	}
 	return stdout, ok
+}
+
+// hasLeftResult reports whether an attempt has left a file on the host that --return has declared since.
+func (m *oracleModel) hasLeftResult(a *oracleAttempt) bool {
+	return a.hasLeftFiles && !a.hadReturn && m.is("return", "yes")
 }
 
 // isReturned reports whether --return or --out matches a file of a job.

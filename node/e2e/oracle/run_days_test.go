@@ -3,13 +3,16 @@
 package oracle
 
 import (
+	"bytes"
 	binaryenc "encoding/binary"
+	"encoding/json"
 	"hash/crc32"
 	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"time"
 
 	"workmanager/jobs"
@@ -19,7 +22,8 @@ import (
 
 // This file lets days pass between the oracle's runs, by ageing the state directory.
 //
-// Neither check knows of days: what runs keep using must not expire, and no history needs anything else for a week.
+// What runs keep using must not expire, and no history needs anything else for a week. So days matter only to the results
+// of lines in a run that has failed.
 
 // nightGaps lists the days before each of some runs of one command. They add up to more than the 7 days for
 // which outputs are kept, or the 30 days of records.
@@ -116,6 +120,8 @@ func ageFrames(frames []byte, age time.Duration) {
 			f.ageTime()
 		case 'T':
 			f.ageAttempt()
+		case 'E':
+			f.ageEvent()
 		}
 		binaryenc.LittleEndian.PutUint32(frames[4:], crc32.Checksum(payload, crc32.MakeTable(crc32.Castagnoli)))
 		frames = frames[end:]
@@ -148,6 +154,16 @@ func (f *frameEditor) ageTime() {
 		binaryenc.PutVarint(f.rest, t-int64(f.age))
 	}
 	f.int()
+}
+
+// ageEvent changes the time of an event, if it has one.
+func (f *frameEditor) ageEvent() {
+	var e journal.Event
+	if json.Unmarshal(f.rest, &e) != nil || e.Time == 0 {
+		return
+	}
+	format := func(t int64) []byte { return strconv.AppendInt(nil, t, 10) }
+	copy(f.rest, bytes.Replace(f.rest, format(e.Time), format(e.Time-int64(f.age)), 1))
 }
 
 // ageAttempt changes the start and the end of an attempt. The entry for --needs also has the times of edits, as the mtimes of

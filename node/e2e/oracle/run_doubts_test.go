@@ -20,7 +20,7 @@ const (
 type storedDoubt struct {
 	isReplaced   bool             // an input changed while the job ran
 	isOther      bool             // the job did not write a result, or isIncomplete is set
-	isIncomplete bool             // the job left files on a host, or its children were killed
+	isIncomplete bool             // the job left files on a host
 	times        map[string]int64 // by absolute path: the results in doubt; empty if stdout is the only one
 }
 

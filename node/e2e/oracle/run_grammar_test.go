@@ -4,6 +4,7 @@ package oracle
 
 import (
 	"cmp"
+	"encoding/csv"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -16,15 +17,17 @@ import (
 // oracleTraits lists the dimensions of a scenario. The empty value is the simplest, and a repeated
 // value is more likely.
 var oracleTraits = map[string][]string{
-	"list":    {"", "", "lines", "lines", "csv"},                                                             // arguments by default
-	"input":   {"", "", "", "word", "word", "dir", "link"},                                                   // a regular file by default; a word names no path
-	"names":   {"", "", "odd"},                                                                               // with spaces and shell syntax
-	"call":    append(slices.Repeat([]string{"", "", "", "stdin", "shell", "logged"}, 2), computingCalls...), // ./step {} by default
-	"second":  {"", "", "word", "word", "flag", "needs", "with", "ref", "dot", "hidden"},                     // how a second file is named
-	"var":     {"", "read"},                                                                                  // the program reads $LR
-	"prints":  {"", "", "no"},
-	"result":  {"", "", "", "file", "file", "named", "append", "dir"}, // a named result is a word of the command
-	"skips":   {"", "", "", "yes"},                                    // it leaves an existing result alone
+	"list":   {"", "", "lines", "lines", "csv"},                                                             // arguments by default
+	"input":  {"", "", "", "word", "word", "dir", "link"},                                                   // a regular file by default; a word names no path
+	"names":  {"", "", "odd"},                                                                               // with spaces and shell syntax
+	"call":   append(slices.Repeat([]string{"", "", "", "stdin", "shell", "logged"}, 2), computingCalls...), // ./step {} by default
+	"second": {"", "", "word", "word", "flag", "needs", "with", "ref", "dot", "hidden"},                     // how a second file is named
+	"var":    {"", "read"},                                                                                  // the program reads $LR
+	"prints": {"", "", "no"},
+	// A named result is a word of the command, and all jobs append to a common one.
+	"result":  append(slices.Repeat([]string{"", "", "", "file", "file", "named", "append", "dir"}, 3), "common"),
+	"comma":   {"", ";", "\t"},     // the separator of CSV; the header then has a comma too
+	"skips":   {"", "", "", "yes"}, // it leaves an existing result alone
 	"inplace": append(make([]string, 14), "rewrite", "replace", "grow", "remove", "prefix"),
 	"child":   append(make([]string, 32), "holder", "holder", "writer", "writer", "writer", "daemon"),
 	"out":     {"", "", "stdout", "subdir", "result", "result"}, // "result" is the file that the program writes
@@ -53,7 +56,7 @@ var oracleEvents = []string{
 	"edit input", "edit input", "revert input", "delete input", "edit second", "edit second", "revert second", "delete second",
 	"edit result", "edit result", "delete result", "delete result", "edit out", "delete out", "variable", "script", "cd", "cd",
 	"replace input", "replace second", "append input", "chmod input", "cell", "cell", "cell", "cell", "cell", "cell",
-	"option", "spell", "rename", "key", "function", "function", "function",
+	"option", "spell", "rename", "key", "function", "function", "function", "declare", "declare", "declare",
 }
 
 // renamingEvents make a job another one with the same results. They often follow a run that was cut off.
@@ -84,6 +87,8 @@ func (s *scenario) apply(e oracleEvent, version int) {
 		s.prefix = map[string]string{"": "./"}[s.prefix]
 	case "cell":
 		s.cells[s.name(e.job)] = version
+	case "declare":
+		s.traits["return"] = "yes"
 	case "key":
 		s.traits["key"] = map[string]string{"": "yes"}[s.traits["key"]]
 	}
@@ -250,15 +255,15 @@ func (s scenario) normalize() {
 	reset("second", s.is("second", "glob") && !s.is("call", "shell", "logged"))
 	reset("script", s.is("call", "", "stdin"))
 	reset("result", s.is("call", "stdin") && s.is("result", "named"))
-	reset("names", s.hasNameInScript() && s.is("list", "lines")) // a line may be inserted as code
+	reset("comma", !s.is("list", "csv"))
 	reset("inplace", s.is("input", "word", "dir") || s.readsFileFromStdin())
 	reset("inplace", s.is("input", "link") && s.is("inplace", "replace", "remove", "prefix"))
 	s.normalizeForHosts(reset)
 	reset("out", s.is("out", "result") && s.is("result", "dir"))
-	reset("skips", s.is("result", ""))
+	reset("skips", s.is("result", "", "common"))
 	reset("return", s.is("return", "yes") && s.is("result", "") || s.is("out", "result"))
 	reset("glob", !s.is("return", "yes"))
-	reset("place", !s.is("backend", "") || s.is("out", "") && s.is("result", ""))
+	reset("place", !s.is("backend", "") || s.is("result", "common") || s.is("out", "") && s.is("result", ""))
 	hasUndeclaredResult := !s.is("result", "") && !s.is("return", "yes") && !s.is("out", "result")
 	writesOtherFiles := !s.is("inplace", "") || !s.is("child", "") || !s.is("scratch", "") || s.is("call", "logged")
 	reset("second", s.is("second", "dot") && (hasUndeclaredResult || writesOtherFiles || s.is("result", "common") || s.is("venv", "yes")))
@@ -377,6 +382,9 @@ func (s scenario) shell(e oracleEvent, version int) string {
 			return ""
 		}
 		return `cd ../$(basename "$PWD" | cut -c1 | tr 12 21)*`
+	case "declare":
+		isLeftOnHost := s.is("backend", "copy") && s.is("result", "file") && s.is("return", "") && !s.is("out", "result")
+		return map[bool]string{true: ": add --return"}[isLeftOnHost]
 	case "rename":
 		return `mv "$PWD" "$PWD+"; cd "$PWD+"`
 	case "option", "spell", "cell", "key":
@@ -457,6 +465,8 @@ func (s scenario) program() string {
 	add(true, `data="$data $option s$version"`)
 	add(true, "fault early")
 	add(s.is("inplace", "rewrite"), `printf %%s "$id:done" >"$id"`)
+	// The loop's host notices a write by its mtime, so only the binary's jobs restore that.
+	add(s.is("inplace", "conceal"), `cp -p "./$id" "$CTL/$id"; tr 0-9 1-90 <"$CTL/$id" >"$id"; [ -n "$LOOP" ] || touch -r "$CTL/$id" "./$id"`)
 	add(s.is("inplace", "replace"), `printf %%s "$id:replaced" >"$id.new"; mv "./$id.new" "./$id"`)
 	add(s.is("inplace", "prefix"), `{ printf x; cat "./$id"; } >"$id.new"; mv "./$id.new" "./$id"`)
 	add(s.is("inplace", "grow"), `printf + >>"$id"`)
@@ -630,10 +640,7 @@ func (s scenario) invocation(e oracleEvent, names []string) (args []string, stdi
 	case "csv":
 		name = "{sample}"
 		args = append(args, "--csv")
-		stdin = "cell,sample\n"
-		for _, name := range names {
-			stdin += s.cell(name) + "," + name + "\n"
-		}
+		stdin = s.table(names)
 	}
 	add(!s.is("out", ""), "--out", s.spellResult(s.path("out", name)))
 	add(!s.is("return", "") && s.is("glob", ""), "--return", s.spellResult(s.returnPattern(name)))
@@ -646,6 +653,19 @@ func (s scenario) invocation(e oracleEvent, names []string) (args []string, stdi
 	add(s.is("backend", "worker"), "--elsewhere", "--env", "CTL")
 	add(s.is("backend", "worker") && s.is("var", "read"), "--env", "LR")
 	return slices.Concat(args, []string{"--"}, s.words(name, "{cell}")), stdin
+}
+
+// table returns the CSV for some jobs. Unless commas separate its columns, they split its rows evenly too.
+func (s scenario) table(names []string) string {
+	var text strings.Builder
+	w := csv.NewWriter(&text)
+	w.Comma = rune(cmp.Or(s.traits["comma"], ",")[0])
+	rows := [][]string{{"cell", "sample", "price, net"}}
+	for _, name := range names {
+		rows = append(rows, []string{s.cell(name), name, "1,5"})
+	}
+	_ = w.WriteAll(rows) // a Builder does not fail
+	return text.String()
 }
 
 // cell returns the value of a job's further column.

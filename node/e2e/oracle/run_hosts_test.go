@@ -32,10 +32,27 @@ func TestRun_onHostsMatchesShellLoop(t *testing.T) {
 	// All hosts share these directories. The first run installs the binary.
 	dirs := []string{"XDG_CACHE_HOME=" + t.TempDir(), "TMPDIR=" + t.TempDir()}
 	env := backendEnv{"copy": dirs, "shared-fs": dirs}
-	traits := map[string]string{"backend": "copy", "call": "argument", "second": "computed", "script": "escaped"} // the quotes must not hide ./step
-	first := scenario{traits: traits, jobs: 1, events: []oracleEvent{{kind: "run"}}}
-	if f, _ := playScenario(t, first, env); f != nil {
-		t.Fatalf("%s\n%s", f.difference, f.stderr)
+	run := oracleEvent{kind: "run"}
+	for name, s := range map[string]scenario{
+		"quotes do not hide the program": {
+			traits: map[string]string{"call": "argument", "second": "computed", "script": "escaped"},
+			events: []oracleEvent{run},
+		},
+		"a result is not declared":                 {traits: map[string]string{"result": "file"}, events: []oracleEvent{run}},
+		"an edit keeps the input's size and mtime": {traits: map[string]string{"inplace": "conceal", "return": "input"}, events: []oracleEvent{run}},
+		"a result is declared later under a key": {
+			traits: map[string]string{"key": "yes", "out": "stdout", "result": "file"},
+			events: []oracleEvent{run, {kind: "declare"}, run, run},
+		},
+		"a job overwrites a file of --with": {
+			traits: map[string]string{"result": "parts", "return": "yes", "second": "dot"},
+			events: []oracleEvent{{kind: "edit result"}, run},
+		},
+	} {
+		s.traits["backend"], s.jobs = "copy", 1
+		if f, _ := playScenario(t, s, env); f != nil {
+			t.Errorf("%s: %s\n%s", name, f.difference, f.stderr)
+		}
 	}
 	playSeeds(t, seeds, newHostScenario, env)
 }
@@ -43,7 +60,7 @@ func TestRun_onHostsMatchesShellLoop(t *testing.T) {
 // hostTraits replaces and extends oracleTraits. The backend "copy" is a host without a shared disk.
 var hostTraits = map[string][]string{
 	"backend":     {"copy", "copy", "shared-fs"},
-	"result":      append(slices.Repeat([]string{"", "file", "file", "named", "append", "dir", "parts"}, 3), "common"), // all jobs append to a common file
+	"result":      append(slices.Repeat([]string{"", "file", "file", "named", "append", "dir", "parts"}, 3), "common"),
 	"return":      {"", "yes", "yes", "yes", "input"},
 	"scratch":     {"", "", "", "", "file", "parent"},  // the program leaves a file in its directory, or above
 	"environment": {"", "", "other"},                   // the host has another value of $LR
@@ -76,6 +93,9 @@ func newHostScenario(seed int) scenario {
 	traits := maps.Clone(oracleTraits)
 	maps.Copy(traits, hostTraits)
 	s := drawScenario(rng, traits, 2)
+	if s.is("return", "input") && rng.IntN(2) == 0 {
+		s.traits["inplace"] = "conceal"
+	}
 	for i := range s.events {
 		if e := &s.events[i]; e.kind == "run" {
 			e.fault = s.drawHostFault(rng, e.fault)
@@ -99,7 +119,7 @@ func (s scenario) drawHostFault(rng *rand.Rand, fault string) string {
 		percent = 12
 	}
 	switch n := rng.IntN(100); {
-	case s.is("result", "common"): // other jobs could overtake the lost one, and the last to return the file wins
+	case s.is("result", "common"): // other jobs could overtake the lost one, and then it would fail in their place
 	case n < 2:
 		return []string{freezeAndGoOn, freezeAndKill}[rng.IntN(2)] + late
 	case n < percent:
@@ -117,10 +137,11 @@ func (s scenario) normalizeForHosts(reset func(trait string, contradicts bool)) 
 		reset(trait, !s.is("backend", "copy", "shared-fs"))
 	}
 	reset("stop", isCopied) // the attempts have directories of their own
-	reset("result", s.is("result", "parts", "common") && !isCopied)
+	reset("result", s.is("result", "parts") && !isCopied)
 	reset("out", s.is("result", "parts", "common") && s.is("out", "result"))
-	editsFile := s.is("input", "") && s.is("inplace", "rewrite", "replace", "prefix") && !s.readsFileFromStdin()
+	editsFile := s.is("input", "") && s.is("inplace", "rewrite", "replace", "prefix", "conceal") && !s.readsFileFromStdin()
 	reset("return", s.is("return", "input") && !(isCopied && editsFile))
+	reset("inplace", s.is("inplace", "conceal") && !s.is("return", "input")) // it keeps the size and the mtime
 }
 
 func (e oracleEvent) faultKind() string { return strings.TrimSuffix(e.fault, " late") }

@@ -20,7 +20,7 @@ const (
 	warnEdited     = "changed while its job ran"
 	warnBackup     = "kept the old"
 	warnForeign    = "has changed since its job wrote it"
-	warnKilled     = "killed"
+	warnReplaces   = "made from another input"
 	warnNotWritten = "did not write"
 	warnAccepted   = "is accepted although"
 	warnElsewhere  = "has written its file in another run"
@@ -97,9 +97,12 @@ type oracleAttempt struct {
 	wasKilled         bool
 	hasChangedInput   bool
 	hasLeftFiles      bool // on a host
+	hadReturn         bool // its run had --return
 	grew              bool // the job must run once more
 	hasMissedInput    bool // grew, also after the run has finished
 	wasOutdated       bool // a run has seen another script or variable since
+	hasSeenFailure    bool // its run has ended with failures since
+	isOld             bool // a day has passed since then
 	hasStaleResult    bool // a success with other inputs has left its result alone; an edit does not undo that
 }
 
@@ -126,10 +129,12 @@ type prediction struct {
 	// isRecorded is false if the last attempt is not visible in stdout, so a kill could lose its record.
 	isRecorded bool
 	// hasLostResult is set if a job runs for a missing result. It may start out of order.
-	hasLostResult bool
-	wroteOut      bool // the program has itself written an --out file
-	hasReused     bool // a job is reused or skipped
-	doubts        doubtTally
+	hasLostResult   bool
+	wroteOut        bool // the program has itself written an --out file
+	hasCommonResult bool // a job has succeeded, and written the result that all jobs share
+	isRefused       bool
+	hasReused       bool // a job is reused or skipped
+	doubts          doubtTally
 }
 
 func (p *prediction) warn(phrase string, isRequired bool) {
@@ -299,7 +304,7 @@ func (m *oracleModel) hasFailedWithOtherFiles(name string, a *oracleAttempt) boo
 
 // isReusable applies rules 3 and 5 to an attempt with the present inputs.
 func (m *oracleModel) isReusable(name string, a *oracleAttempt) bool {
-	if a == nil || a.grew || m.isRejected(name, a) {
+	if a == nil || a.grew || m.isRejected(name, a) || m.hasLeftResult(a) {
 		return false
 	}
 	for _, path := range a.parts {
@@ -345,7 +350,9 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 		p.warn("the program gets the line itself", false)
 	}
 	m.variables = m.describeVariables(e)
-	m.allowEarlyWarnings(p)
+	if e.days > 0 {
+		m.passDays()
+	}
 	flags := m.flags(e)
 	updates := slices.Contains(flags, "--update")
 	if slices.Contains(flags, "--fresh") {
@@ -355,8 +362,15 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 		}
 	}
 	m.updates = updates
+	m.allowEarlyWarnings(p)
 	if m.is("second", "dot") && m.hasForeignResult(names) {
 		m.isUnspecified = true
+	}
+	if m.isRefused(e, names) {
+		p.code, p.isRefused = 1, true
+		p.warn(warnForeign, false)
+		p.warn(warnComputed, false)
+		return p
 	}
 	for _, name := range names {
 		a := m.lookUp(name)
@@ -373,10 +387,11 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 			m.isUnspecified = true // a key may restore another result, or --update may skip the job
 		}
 		if a != nil && m.is("result", "common") {
-			m.isUnspecified = true // rule 5 repeats a job whose result was replaced, but by rule 7 the last job wins
+			m.isUnspecified = true // a job whose result was replaced may fail or run again
 		}
+		isRemade := updates && m.is("key", "") && a != nil && m.isOfOldCommand(a)
 		switch {
-		case m.isReusable(name, a):
+		case m.isReusable(name, a) && !isRemade:
 			all := m.results[m.scope(name)]
 			hasLaterAttempt := a != all[len(all)-1] || a.start < m.lastAttempt(name).start
 			isOneOfSeveral := len(all) > 1 && a != m.lastAttempt(name)
@@ -420,6 +435,9 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 	if p.isStopped && p.hasLostResult {
 		m.isUnspecified = true
 	}
+	if p.code != 0 && !p.isCutOff {
+		m.noteFailedRun()
+	}
 	if p.code == 0 && m.is("key", "") {
 		for _, name := range names {
 			delete(m.results, m.scope(name))
@@ -453,7 +471,7 @@ func (m *oracleModel) allowEarlyWarnings(p *prediction) {
 				continue
 			}
 			a.wasOutdated = a.wasOutdated || a.script != m.commandFiles() || a.variables != m.variables
-			if a.wasOutdated {
+			if a.wasOutdated && m.is("key", "yes") {
 				p.warn(warnOldVersion, false)
 			}
 		}
@@ -482,16 +500,8 @@ func (m *oracleModel) warnOnce(p *prediction, phrase, subject string) {
 // reuse delivers the result of an earlier attempt (rules 2 and 5).
 func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 	a.knownTo[m.jobID(name)] = true
-	script := m.commandFiles()
-	if a.script != script {
-		m.warnOnce(p, warnOldVersion, script)
-	}
-	if m.is("var", "read") && a.lr != m.loop.lr {
-		m.warnOnce(p, warnOldVersion, m.loop.lr)
-		m.warnOnce(p, warnVariable, m.loop.lr)
-	}
-	if m.hasOtherVariables(a) {
-		m.warnOnce(p, warnOldVersion, m.variables)
+	if m.updates || m.is("key", "yes") { // otherwise --resume has accepted any change
+		m.warnOfOldVersion(p, a)
 	}
 	isMissing := func(path string) bool { return !m.loop.file(path).exists() }
 	isFromOtherDirectory := !strings.HasPrefix(a.job, m.loop.dir)
@@ -525,6 +535,20 @@ func (m *oracleModel) reuse(p *prediction, name string, a *oracleAttempt) {
 	}
 }
 
+func (m *oracleModel) warnOfOldVersion(p *prediction, a *oracleAttempt) {
+	script := m.commandFiles()
+	if a.script != script {
+		m.warnOnce(p, warnOldVersion, script)
+	}
+	if m.is("var", "read") && a.lr != m.loop.lr {
+		m.warnOnce(p, warnOldVersion, m.loop.lr)
+		m.warnOnce(p, warnVariable, m.loop.lr)
+	}
+	if m.hasOtherVariables(a) {
+		m.warnOnce(p, warnOldVersion, m.variables)
+	}
+}
+
 // restore places a reused output. Its record gets the present inputs, which under --key may have other times (rule 10).
 func (m *oracleModel) restore(name string, a *oracleAttempt) {
 	m.place(name, a)
@@ -554,6 +578,7 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 		start: m.loop.clock, job: m.jobID(name), knownTo: map[string]bool{m.jobID(name): true}, restoredWith: map[string]oracleFile{},
 		variables: m.variables, option: m.option, cell: m.cell(name), script: m.commandFiles(), lr: m.loop.lr,
 		before: m.inputs(name), outBefore: m.loop.file(m.path("out", name)), hasFailed: true, grew: last.grew,
+		hadReturn: !m.is("return", ""),
 	}
 	if last.hasFailed && !m.isRecordedStdout(m.path("out", name)) {
 		a.outBefore = last.outBefore
@@ -590,17 +615,19 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 	if !ok || hasStdinChanged && e.fault != "append" {
 		return false
 	}
-	if m.is("child", "daemon") { // rule 6
-		p.warn(warnKilled, true)
+	if m.is("child", "daemon") || m.hasCollided(p) { // rules 6 and 14
+		return false
+	}
+	if m.is("result", "common") {
+		p.warn(warnReplaces, false)
 	}
 	if !m.settleResults(p, e, name, a) {
 		return false
 	}
+	p.hasCommonResult = true
 	a.hasFailed = false
 	if a.hasLeftFiles { // rule 9
 		p.warn(warnLeftOnHost, true)
-	}
-	if a.hasLeftFiles || m.is("child", "daemon") { // rule 13
 		a.doubt.isIncomplete = true
 		a.doubt.isOther = true
 		m.doubtResults(a, m.declaredResults(name)...)
@@ -729,7 +756,7 @@ func (m *oracleModel) isOutdated(name, path string, a *oracleAttempt) bool {
 	if m.loop.file(path).exists() && m.bindingAttempt(path) == nil { // the user has edited it
 		return false
 	}
-	return a.hasMissedInput || !m.hasSameInputs(name, a, m.lastAttempt(name).before)
+	return a.hasMissedInput || !m.hasSameInputs(name, a, m.lastAttempt(name).before) || m.updates && m.isOfOldCommand(a)
 }
 
 // claim records a file as the program's result of an attempt.

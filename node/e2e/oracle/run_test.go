@@ -27,7 +27,7 @@ import (
 // Each seed generates a program, its inputs and a history of runs and edits. The binary plays the
 // history in one tree, and every run is checked twice:
 //
-//   - If it succeeds without a warning, its results must equal those of a shell loop in a clean copy of
+//   - If it succeeds, and no exception applies, its results must equal those of a shell loop in a clean copy of
 //     the inputs (run_truth_test.go).
 //   - A model predicts which jobs run, and a shell loop executes those in another tree. Stdout, the
 //     warnings and the files must agree, until the rules allow several outcomes (run_model_test.go).
@@ -50,6 +50,7 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 	t.Parallel()
 	run := oracleEvent{kind: "run"}
 	update := oracleEvent{kind: "run", flags: []string{"--update"}}
+	failure := oracleEvent{kind: "run", fault: "fail", job: 1}
 	later := func(e oracleEvent, days int) oracleEvent {
 		e.days = days
 		return e
@@ -111,7 +112,23 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 			traits: map[string]string{"key": "yes", "out": "stdout"},
 			events: []oracleEvent{run, {kind: "edit input"}, run, {kind: "revert input"}, run, run, {kind: "spell"}, update},
 		},
-		"the output of a job with a killed child is reused": {
+		"a failed run is repeated after a change of the script": {
+			traits: map[string]string{"list": "lines", "out": "stdout"},
+			events: []oracleEvent{failure, {kind: "script"}, failure, {kind: "script"}, update, {kind: "script"}, update},
+			jobs:   2,
+		},
+		"a nightly run over lines keeps failing": {
+			traits: map[string]string{"call": "shell", "input": "word", "list": "lines", "names": "odd"},
+			events: []oracleEvent{failure, failure, later(failure, 1), later(run, 1)},
+			jobs:   3,
+		},
+		"a nightly run over files keeps failing": {events: []oracleEvent{failure, later(failure, 1), later(run, 1)}, jobs: 2},
+		"two jobs write one result": {
+			traits: map[string]string{"result": "common", "return": "yes"},
+			events: []oracleEvent{run},
+			jobs:   3,
+		},
+		"a job with a killed child runs again": {
 			traits: map[string]string{"child": "daemon", "key": "yes"},
 			events: []oracleEvent{run, run},
 		},
@@ -140,7 +157,7 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 			events: []oracleEvent{run, {kind: "run", fault: "replace"}, update},
 		},
 	} {
-		s.jobs = 1
+		s.jobs = max(s.jobs, 1)
 		if f, _ := playScenario(t, s, nil); f != nil {
 			t.Errorf("%s: %s\n%s", name, f.difference, f.stderr)
 		}
@@ -262,6 +279,10 @@ func playScenario(t *testing.T, s scenario, env backendEnv) (_ *oracleFailure, h
 		}
 		difference, stderr, command := playRun(m, truth, actual, e)
 		script += command
+		if difference == "" && strings.Contains(stderr, refusalHint) {
+			difference, stderr, command = playRun(m, truth, actual, e.afterRefusal())
+			script += command
+		}
 		if difference != "" {
 			s.events = s.events[:i+1]
 			return &oracleFailure{s, difference, stderr, script}, m.isUnspecified
@@ -317,7 +338,7 @@ func playRun(m *oracleModel, truth *oracleTruth, actual *oracleTree, e oracleEve
 
 	stdout, stderr, code := actual.invoke(args, stdin, signal, want.stdout)
 	truth.note(e)
-	if code == 0 && !strings.Contains(stderr, warningPrefix) {
+	if code == 0 && !truth.isExcusedRun(e, stderr) {
 		difference = truth.compare(e, names, stdout)
 	}
 	if overlaps := actual.file("../ctl/overlaps"); overlaps.exists() {
@@ -336,6 +357,8 @@ func playRun(m *oracleModel, truth *oracleTruth, actual *oracleTree, e oracleEve
 	switch {
 	case !slices.Equal(ran, want.ran):
 		difference = fmt.Sprintf("jobs: ran %q, want %q", ran, want.ran)
+	case strings.Contains(stderr, refusalHint) != want.isRefused:
+		difference = fmt.Sprintf("refusal: got %t", !want.isRefused)
 	case code != want.code:
 		difference = fmt.Sprintf("exit code: %d, want %d", code, want.code)
 	case !want.acceptsStdout(stdout, m.is("out", "")):
@@ -493,7 +516,7 @@ func (o *oracleTree) apply(e oracleEvent, command string, version int) {
 	case "rename":
 		o.shell(o.abs("."), command)
 		o.suffixes[o.dir] += "+"
-	case "option", "spell", "cell", "key":
+	case "option", "spell", "cell", "key", "declare":
 	default:
 		o.shell(o.abs("."), command)
 	}

@@ -19,6 +19,8 @@ type oracleTruth struct {
 	actual  *oracleTree
 	excused map[string]bool // the jobs that are not compared any more
 	removed map[string]bool // by working directory and path: the files that the user has removed
+
+	hasReplacedInput bool // an input has changed during a job, which looks like an edit in place
 }
 
 func newOracleTruth(s *scenario, actual *oracleTree) *oracleTruth {
@@ -32,6 +34,8 @@ func (t *oracleTruth) note(e oracleEvent) {
 	switch {
 	case role == "second" && t.is("second", "hidden"): // neither the command nor a flag names it
 		t.excused[name] = true
+	case e.fault == "append" || e.fault == "replace":
+		t.hasReplacedInput = true
 	case verb == "delete":
 		t.removed[t.actual.dir+t.path(role, name)] = true
 	}
@@ -55,7 +59,8 @@ func (t *oracleTruth) results(name string) (paths []string) {
 
 // isExcused reports whether an exception applies to a job.
 func (t *oracleTruth) isExcused(name string) bool {
-	isEdited := func(path string) bool { return strings.HasPrefix(t.actual.file(path).content, name+":v") }
+	hasRun := slices.Contains(strings.Split(t.actual.file("../ctl/ran").content, "\n"), name)
+	isEdited := func(path string) bool { return !hasRun && strings.HasPrefix(t.actual.file(path).content, name+":v") }
 	isRemoved := func(path string) bool { return t.removed[t.actual.dir+path] && !t.actual.file(path).exists() }
 	if t.is("second", "hidden") && t.is("backend", "copy") { // the host does not get it
 		return true
@@ -64,7 +69,26 @@ func (t *oracleTruth) isExcused(name string) bool {
 	return t.excused[name] || slices.ContainsFunc(t.results(name), isEdited) || t.is("key", "yes") && slices.ContainsFunc(files, isRemoved)
 }
 
-// compare returns the first difference from the loop, or "". The run has succeeded without a warning.
+// isExcusedRun reports whether a run that has succeeded may have wrong results: it has --resume, or has warned of something
+// that it cannot know.
+func (t *oracleTruth) isExcusedRun(e oracleEvent, stderr string) bool {
+	flags := t.flags(e)
+	for line := range strings.Lines(stderr) {
+		switch {
+		case !strings.HasPrefix(line, warningPrefix), strings.Contains(line, warnLeftOnHost), strings.Contains(line, warnReplaces):
+		case strings.Contains(line, warnOldVersion) && t.is("key", ""):
+			isOfEnvironment := strings.Contains(line, warnVariable) || strings.Contains(line, "the function")
+			if slices.Contains(flags, "--update") && (isOfEnvironment || t.hasReplacedInput) {
+				return true
+			}
+		default:
+			return true
+		}
+	}
+	return slices.Contains(flags, "--resume")
+}
+
+// compare returns the first difference from the loop, or "". The run has succeeded.
 func (t *oracleTruth) compare(e oracleEvent, names []string, stdout string) string {
 	if t.dependsOnEarlierRuns() {
 		return ""

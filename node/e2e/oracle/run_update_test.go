@@ -103,6 +103,7 @@ func (m *oracleModel) acceptByAge(p *prediction, name string) {
 		m.isUnspecified = m.isUnspecified || p.isStopped // the run may not reach the job
 		m.warnOfAcceptedChange(p, name, path)
 		a := &oracleAttempt{variables: m.variables, option: m.option, cell: m.cell(name), script: m.commandFiles(), after: m.inputs(name)}
+		a.hasChangedWatched = former.hasChangedWatched
 		maps.DeleteFunc(a.after, func(input string, f oracleFile) bool {
 			_, wasInput := former.after[input]
 			return f.exists() && !wasInput && m.changed[m.loop.abs(input)]
@@ -164,6 +165,8 @@ func (m *oracleModel) isUpToDate(name string) bool {
 		case !result.exists():
 			return false
 		case a != nil && (a.hasFailed || a.hasMissedInput || !m.hasSameInputs(name, a, m.inputs(name))):
+			return false
+		case a != nil && (m.isOfOldCommand(a) || m.hasLeftResult(a)):
 			return false
 		case m.mayBeInput(name, path):
 			return false

@@ -75,7 +75,7 @@ func (r *Result) Warning() string {
 		parts = append(parts, "ignored further output of a process that "+held)
 	}
 	if len(r.KilledInGroup) > 0 {
-		parts = append(parts, fmt.Sprintf("killed %s, which still ran after the program had exited; make the program wait for its children", joinNames(r.KilledInGroup)))
+		parts = append(parts, fmt.Sprintf("killed %s, which still ran after the program had exited; make the program wait for its children, or stop them", joinNames(r.KilledInGroup)))
 	}
 	return strings.Join(parts, "; ")
 }

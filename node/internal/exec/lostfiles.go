@@ -45,3 +45,17 @@ func CutLostFiles(stored []byte) (stderr []byte, names []string) {
 	}
 	return stored[:i], names
 }
+
+// warningPrefix starts the line with which a worker appends Result.Warning to a job's stderr.
+const warningPrefix = "workmanager: warning: "
+
+// FindWarning returns the Result.Warning in the last line of a job's stderr from a worker, or "".
+func FindWarning(stderr []byte) string {
+	stderr = bytes.TrimSuffix(stderr, []byte("\n"))
+	line := stderr[bytes.LastIndexByte(stderr, '\n')+1:]
+	warning, ok := bytes.CutPrefix(line, []byte(warningPrefix))
+	if !ok || !bytes.Contains(warning, []byte("after the program had exited")) {
+		return ""
+	}
+	return string(warning)
+}

@@ -89,6 +89,7 @@ func (j *job) Execute(ctx context.Context, a run.Attempt) (*exec.Result, error) 
 	req.WaitChildren = h.Config.WaitChildren
 	req.KeepChildren = h.Policy.KeepsChildren
 	req.KeepFailedOutput = h.Policy.PrintsFailedOutput
+	req.ReturnsSetup = h.Policy.FailsOnLoss
 	req.Grace = h.Policy.Grace
 
 	switch {

@@ -236,7 +236,7 @@ func (r *receiver) isSent(name string) bool {
 func (r *receiver) resolveDestination(f *returnedFile, stale map[string]bool) error {
 	existing, _ := os.Stat(f.Name) // usually the file does not exist yet
 	if r.transfers.isProtected(f.Name, existing) {
-		return fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return", f.Name)
+		return fmt.Errorf("refusing to replace %s, which is the program or a file that all jobs need; narrow --return or --with", f.Name)
 	}
 
 	f.path = output.Resolve(r.dir.Path, f.Name)
@@ -287,7 +287,11 @@ func (r *receiver) record(hasFailed bool) error {
 	files := make([]journal.File, len(r.files))
 	for i, f := range r.files {
 		f.Stamp = journal.Stat(f.staged)
-		f.verdict = rules.JudgeArrival(r.gatherEvidence(f))
+		f.verdict = rules.JudgeArrival(r.gatherEvidence(f, hasFailed))
+		if f.verdict.IsCollision {
+			return errors.Join(rules.CollisionError(f.Name), r.receipts.RestoreOriginal(f.Name))
+		}
+
 		f.Role = f.verdict.Role
 		if hasFailed {
 			f.Role = journal.Salvaged
@@ -297,12 +301,13 @@ func (r *receiver) record(hasFailed bool) error {
 	return r.receipts.Add(r.job.Record, files)
 }
 
-func (r *receiver) gatherEvidence(f *returnedFile) (e rules.ArrivalEvidence) {
+func (r *receiver) gatherEvidence(f *returnedFile, hasFailed bool) (e rules.ArrivalEvidence) {
 	old := journal.Stat(f.Name)
 	if !old.Exists() || old.IsDir {
 		return e
 	}
 	e.Old = r.receipts.FindOccupant(r.job.Hash, f.Name, old)
+	e.HasFailed = hasFailed
 	e.IsSent = r.isSent(f.Name)
 	e.IsOwnName = f.pattern.IsOptional || r.isPerJobName(f.Name)
 	e.IsSame = e.IsContested() && old.Size == f.Stamp.Size && hasSameContent(f.Name, f.staged)
@@ -321,12 +326,7 @@ func (r *receiver) isPerJobName(name string) bool {
 	if slices.ContainsFunc(r.cfg.Return, func(text string) bool { return r.dir.Relative(text) == name }) {
 		return false
 	}
-	values := append([]string{strconv.Itoa(r.job.Input.Number())}, r.job.Input.Fields...)
-	return slices.ContainsFunc(values, func(value string) bool {
-		base := filepath.Base(value)
-		stem, _, _ := strings.Cut(base, ".")
-		return value != "" && run.ContainsToken(name, cmp.Or(stem, base))
-	})
+	return rules.IsNamedAfter(name, append([]string{strconv.Itoa(r.job.Input.Number())}, r.job.Input.Fields...))
 }
 
 func (r *receiver) replace(f *returnedFile) error {
@@ -341,8 +341,7 @@ func (r *receiver) replace(f *returnedFile) error {
 		if err != nil {
 			return err
 		}
-		r.warn(fmt.Sprintf("%s: the returned %s replaces %s; kept the old file as %s. Give each job its own result names",
-			r.job.Name, f.Name, f.verdict.KeepsOld, backup))
+		r.warn(fmt.Sprintf("%s: the returned %s replaces %s; kept the old file as %s", r.job.Name, f.Name, f.verdict.KeepsOld, backup))
 	}
 	return r.stage.Move(f.staged, f.path)
 }

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/csv"
-	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -13,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"workmanager/jobs/lazyregexp"
 )
@@ -24,15 +22,17 @@ type Table struct {
 	List
 	// Separator splits each line into columns, which are trimmed. If Separator is nil, the files are CSV.
 	Separator *regexp.Regexp
-	// Comma separates the columns of CSV; 0 means that it is guessed from the first rows.
+	// Comma separates the columns of CSV; 0 means that the first rows decide.
 	Comma rune
+	// CountNames, unless nil, returns how many placeholders name one of the cells. It selects the separator of a header.
+	CountNames func(cells []string) int
 	// HasHeader means that the first row of each file is a header. The header is skipped, also where it is repeated,
 	// and a row with more cells than the header is an error.
 	HasHeader bool
 
 	// HeaderLine, unless "", is the text of the header line. The lines above it in each file are skipped.
 	HeaderLine string
-	// Warn, unless nil, receives the warnings about an ambiguous separator, and about a last row that looks like a total.
+	// Warn, unless nil, receives the warning about a last row that looks like a total.
 	Warn func(text string)
 
 	stream io.Reader // if Peek has read from a stream: the bytes that it consumed, then the rest; replaces the first path
@@ -43,8 +43,6 @@ type Row struct {
 	Line  int    // the line on which the row starts, from 1
 	Text  string // the row as one line
 	Cells []string
-
-	isSeparatorAmbiguous bool // see guessSeparator
 }
 
 // Peek calls visit for the rows of the first file, until visit returns false. Call Peek before Records, which yields the
@@ -108,9 +106,6 @@ func (t *Table) Records(ctx context.Context) iter.Seq2[Record, error] {
 				}
 				if err := t.checkWidth(row, header); err != nil {
 					return err
-				}
-				if t.Warn != nil && row.isSeparatorAmbiguous && last.Line == 0 {
-					t.Warn(Describe(name) + " splits as well at commas as at semicolons, and semicolons are used; a first line sep=, or sep=; decides")
 				}
 
 				n++
@@ -178,8 +173,7 @@ func isBlank(cells []string) bool {
 
 func (t *Table) scanRows(ctx context.Context, path string, stdin io.Reader, emit func(Row) error) error {
 	if t.Separator == nil {
-		newReader := func(r io.Reader, comma rune) rowReader { return newTableReader(blankOutTitle(r, t.HeaderLine), comma) }
-		return Read(ctx, path, stdin, func(in *bufio.Reader) error { return scanCSV(in, t.Comma, newReader, emit) })
+		return Read(ctx, path, stdin, func(in *bufio.Reader) error { return t.scanCSV(in, emit) })
 	}
 
 	isTitle := t.HeaderLine != "" // the scan is still above the header
@@ -215,44 +209,35 @@ func (t *Table) scanLines(ctx context.Context, path string, stdin io.Reader, emi
 	})
 }
 
-// ScanCSV calls emit for each row of CSV as spreadsheets save it, with the row as one line of CSV.
-// If comma is 0, the first rows decide between tab, semicolon, comma and vertical bar. Unlike in a
+// ScanCSV calls emit for each row of CSV as spreadsheets save it, with the row as one line of CSV. Unlike in a
 // Table, a quote at the start of a cell always begins a quoted cell.
 func ScanCSV(in *bufio.Reader, comma rune, emit func(text string, row []string) error) error {
-	return scanCSV(in, comma, newCSVReader, func(row Row) error { return emit(row.Text, row.Cells) })
+	f, err := openCSV(in)
+	if err != nil {
+		return err
+	}
+	return emitRows(newCSVReader(f.text(), comma), comma, func(row Row) error { return emit(row.Text, row.Cells) })
+}
+
+func (t *Table) scanCSV(in *bufio.Reader, emit func(Row) error) error {
+	f, err := openCSV(in)
+	if err != nil {
+		return err
+	}
+	comma, err := t.findSeparator(f)
+	if err != nil {
+		return err
+	}
+	return emitRows(newTableReader(blankOutTitle(f.text(), t.HeaderLine), comma), comma, emit)
 }
 
 // rowReader returns the next row and the number of its first line, or io.EOF.
 type rowReader func() (cells []string, line int, err error)
 
-func scanCSV(in *bufio.Reader, comma rune, newReader func(io.Reader, rune) rowReader, emit func(Row) error) error {
-	in, err := decode(in)
-	if err != nil {
-		return err
-	}
-
-	_, _ = in.Peek(1) // a read error recurs at the next read
-	head, _ := in.Peek(in.Buffered())
-	if bytes.HasPrefix(head, []byte("PK\x03\x04")) || bytes.Contains(head, []byte{0}) {
-		return errors.New("the file is not text; export a workbook as CSV first")
-	}
-
-	var text io.Reader = in
-	if !bytes.Contains(head, []byte("\n")) && bytes.Contains(bytes.TrimRight(head, "\r"), []byte("\r")) {
-		head, text = bytes.ReplaceAll(head, []byte("\r"), []byte("\n")), crReader{in}
-	}
-
-	isAmbiguous := false
-	if m := separatorHint.FindSubmatch(head); m != nil {
-		comma, _ = utf8.DecodeRune(m[1])
-		_, _ = in.Discard(len(m[0]))                         // the bytes are buffered
-		text = io.MultiReader(strings.NewReader("\n"), text) // an empty line replaces the hint, to keep the line numbers
-	} else if comma == 0 {
-		comma, isAmbiguous = guessSeparator(head, newReader)
-	}
-
+// emitRows calls emit for each row that is not blank.
+func emitRows(read rowReader, comma rune, emit func(Row) error) error {
 	var buf bytes.Buffer
-	read, w := newReader(text, comma), csv.NewWriter(&buf)
+	w := csv.NewWriter(&buf)
 	w.Comma = comma
 	for {
 		cells, line, err := read()
@@ -270,14 +255,11 @@ func scanCSV(in *bufio.Reader, comma rune, newReader func(io.Reader, rune) rowRe
 		if err := w.WriteAll([][]string{cells}); err != nil {
 			return err
 		}
-		if err := emit(Row{Line: line, Text: strings.TrimSuffix(buf.String(), "\n"), Cells: cells, isSeparatorAmbiguous: isAmbiguous}); err != nil {
+		if err := emit(Row{Line: line, Text: strings.TrimSuffix(buf.String(), "\n"), Cells: cells}); err != nil {
 			return err
 		}
 	}
 }
-
-// separatorHint matches the first line with which some exports name their separator for Excel.
-var separatorHint = lazyregexp.New(`^(?i)"?sep=(.)"?\r?\n`)
 
 func newCSVReader(r io.Reader, comma rune) rowReader {
 	reader := csv.NewReader(r)
@@ -299,53 +281,4 @@ func newTableReader(r io.Reader, comma rune) rowReader {
 		return (&tsvReader{in: bufio.NewReader(r)}).read
 	}
 	return newCSVReader(r, comma)
-}
-
-// separators lists the usual separators of CSV.
-const separators = "\t;,|"
-
-// guessSeparator returns the separator that gives the most rows of head the same number of columns.
-// A comma loses a tie, because it is also a decimal mark. isAmbiguous is set if it has lost a tie to a semicolon.
-func guessSeparator(head []byte, newReader func(io.Reader, rune) rowReader) (_ rune, isAmbiguous bool) {
-	const maxRows = 20
-	best, bestRows, commaRows := ',', 0, 0
-	for _, comma := range separators {
-		read, width, rows := newReader(bytes.NewReader(head), comma), 0, 0
-		for n := range maxRows {
-			row, _, err := read()
-			for err == nil && len(row) == 1 && row[0] == "" { // an empty line
-				row, _, err = read()
-			}
-			if err != nil {
-				break
-			}
-			if n == 0 {
-				width = len(row)
-			}
-			if width > 1 && len(row) == width {
-				rows++
-			}
-		}
-
-		if rows > bestRows {
-			best, bestRows = comma, rows
-		}
-		if comma == ',' {
-			commaRows = rows
-		}
-	}
-	return best, best == ';' && commaRows == bestRows
-}
-
-// crReader reads text whose lines end in a carriage return.
-type crReader struct{ io.Reader }
-
-func (r crReader) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	for i, c := range p[:n] {
-		if c == '\r' {
-			p[i] = '\n'
-		}
-	}
-	return n, err
 }

@@ -1,10 +1,15 @@
 package input
 
 import (
+	"encoding/csv"
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 )
 
 func TestTable_readsCSVAsSpreadsheetsSaveIt(t *testing.T) {
@@ -35,6 +40,7 @@ func TestTable_readsCSVAsSpreadsheetsSaveIt(t *testing.T) {
 		"a\na\n":                        "[a] [a]",
 	} {
 		table := &Table{List: List{Paths: []string{Stdin}, Stdin: strings.NewReader(in)}, HasHeader: true}
+		table.CountNames = func(cells []string) int { return slices.Index(cells, "b") + 1 } // as for {b}
 		got := "[]"
 		err := table.Peek(t.Context(), func(first Row) bool {
 			got = fmt.Sprint(first.Cells)
@@ -83,19 +89,57 @@ func TestTable_warnsOnlyOfALastRowOfTotals(t *testing.T) {
 	}
 }
 
-func TestTable_warnsOfATieBetweenCommasAndSemicolons(t *testing.T) {
-	for text, want := range map[string]int{
-		"a,x;y\nb,v;w\n": 1, "sep=,\na,x;y\nb,v;w\n": 0, "name;size\na;1,5\n": 0, "name,tags\na,x;y\n": 0, "a\tx;y,z\n": 0, "a\n": 0,
+func TestTable_neverGuessesASeparator(t *testing.T) {
+	const refused = "--colsep"
+	evenRows := strings.Repeat("a;b\n", sampleRows)
+	for text, want := range map[string]string{
+		"ann,red;blue\n":          refused,
+		"a\tx;y\n":                refused,
+		"cat|dog\n":               refused,
+		"a;b\nc":                  refused,
+		"sep=,\nann,red;blue\n":   "ann",
+		"ann,red;blue\nbob,red\n": "ann",
+		"a;1,5\nb;2\n":            "a",
+		"a,b\nc\n":                "a",
+		"a\nb;c\n":                "a",
+		"a,b|c\n":                 "a",
+		evenRows + "c\n":          "a",
 	} {
-		warnings := 0
-		table := &Table{List: List{Paths: []string{Stdin}, Stdin: strings.NewReader(text)}, Warn: func(string) { warnings++ }}
-		for _, err := range table.Records(t.Context()) {
-			if err != nil {
-				t.Fatal(err)
+		table := &Table{List: List{Paths: []string{Stdin}, Stdin: strings.NewReader(text)}}
+		for r, err := range table.Records(t.Context()) {
+			if err == nil && r.Fields[0] != want || err != nil && (want != refused || !strings.Contains(err.Error(), refused)) {
+				t.Errorf("%q: got %q and %v, want %q", text, r.Fields, err, want)
+			}
+			break
+		}
+	}
+}
+
+// A seeded test writes tables whose cells contain the other separators, and streams them byte by byte.
+func TestTable_readsItsCellsOrRefuses(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	cells := []string{"a", "b", "c", "1,5", "x;y", "p|q", "u\tv"}
+	for range 2000 {
+		rows := make([][]string, 1+rng.IntN(4))
+		width := 2 + rng.IntN(2)
+		for i := range rows {
+			for range width {
+				rows[i] = append(rows[i], cells[rng.IntN(len(cells))])
 			}
 		}
-		if warnings != want {
-			t.Errorf("%q: got %d warnings, want %d", text, warnings, want)
+
+		var text strings.Builder
+		w := csv.NewWriter(&text)
+		w.Comma = rune(evenSeparators[rng.IntN(len(evenSeparators))])
+		if err := w.WriteAll(rows); err != nil {
+			t.Fatal(err)
+		}
+
+		table := &Table{List: List{Paths: []string{Stdin}, Stdin: iotest.OneByteReader(strings.NewReader(text.String()))}}
+		for r, err := range table.Records(t.Context()) {
+			if err == nil && !slices.Equal(r.Fields, rows[r.N-1]) || err != nil && !errors.Is(err, errSeveralFit) {
+				t.Fatalf("%q: got %q and %v", &text, r.Fields, err)
+			}
 		}
 	}
 }

@@ -2,12 +2,13 @@ package input
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"io"
 	"strings"
 )
 
-// This file handles a table's title, the lines above its header. They need not be valid CSV, and would mislead guessSeparator.
+// This file handles a table's title, the lines above its header. They need not be valid CSV, and would mislead findSeparator.
 
 // MaxTitleLines is how many lines may precede a header.
 const MaxTitleLines = 100
@@ -17,7 +18,7 @@ func (t *Table) PeekLines(ctx context.Context, visit func(Row) (wantsMore bool))
 	return t.peek(ctx, t.scanLines, visit)
 }
 
-// splitLine splits one line of CSV at whichever separator yields the most cells.
+// splitLine splits one line of CSV at whichever separator yields the most names, and then the most cells.
 func (t *Table) splitLine(line string) (best []string) {
 	candidates := separators
 	if t.Comma != 0 {
@@ -25,7 +26,7 @@ func (t *Table) splitLine(line string) (best []string) {
 	}
 	for _, comma := range candidates {
 		cells, _, _ := newTableReader(strings.NewReader(line), comma)() // an invalid line has no cells
-		if len(cells) > len(best) {
+		if cmp.Or(t.countNames(cells)-t.countNames(best), len(cells)-len(best)) > 0 {
 			best = cells
 		}
 	}

@@ -24,7 +24,7 @@ type Attempt struct {
 	// path is spelled.
 	Line, Words Hash
 	IsFile      bool
-	Inputs      []File // only for Done
+	Inputs      []File // only for Done, apart from the entries of HasCreated
 	HasGrown    bool   // see Record
 	InputChange InputChange
 	Doubts      []Doubt // their files are named as the command spells them
@@ -60,6 +60,12 @@ func (a *Author) isLive(state string) bool {
 // Left reports whether a file is unchanged since the attempt wrote it.
 func (a *Attempt) Left(name string, now Stamp) bool {
 	return slices.ContainsFunc(a.Files, func(f File) bool { return f.Name == name && f.Stamp.HasSameSizeAndMtime(now) })
+}
+
+// HasCreated reports whether a result that the job's line or a cell names is known to be no input, since it did not exist
+// before the job first ran. Inputs has such a result with the role Returned. a may be nil.
+func (a *Attempt) HasCreated(name string) bool {
+	return a != nil && slices.Contains(a.Inputs, File{Name: name, Role: Returned})
 }
 
 // appendAttemptFrame appends the frame of an attempt. It omits a.Author, which is stored in an earlier frame.

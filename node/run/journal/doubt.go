@@ -17,7 +17,7 @@ const (
 	Unwritten      DoubtKind = 2 // the file existed before the attempt, which did not touch it
 	Outdated       DoubtKind = 3 // like Unwritten, and the file was made from other inputs
 	LeftOnHost     DoubtKind = 4 // the job wrote files on another machine that were not returned
-	KilledChildren DoubtKind = 5 // children of the program were still running when it exited
+	KilledChildren DoubtKind = 5 // children of the program were still running when it exited; stored up to 0.17.0
 	Unwatched      DoubtKind = 6 // the file was restored from a record that lacks a newer input
 )
 

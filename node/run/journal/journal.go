@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	mathrand "math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -92,6 +93,17 @@ type Past struct {
 	IsUnlisted bool
 	// Programs maps the Invocation.Version of each earlier invocation to its Invocation.Programs.
 	Programs map[string]map[string]string
+
+	failures []time.Time // the times of EventFailed, sorted
+}
+
+// FailedAfter returns when the run first ended with failures after t, or the zero time.
+func (p *Past) FailedAfter(t time.Time) time.Time {
+	i, _ := slices.BinarySearchFunc(p.failures, t, time.Time.Compare)
+	if i == len(p.failures) {
+		return time.Time{}
+	}
+	return p.failures[i]
 }
 
 // Past returns what the segments record about the run as a whole.
@@ -110,7 +122,12 @@ func (j *Journal) Past() Past {
 		past.IsLocalOnly = past.IsLocalOnly || p.events[EventLocalOnly]
 		past.IsUnlisted = inv.isUnlisted() && len(j.view.latest.all) == 0
 		past.Programs[inv.Version] = inv.Programs
+		if !p.failedAt.IsZero() {
+			past.failures = append(past.failures, p.failedAt)
+		}
 	}
+
+	slices.SortFunc(past.failures, time.Time.Compare)
 	return past
 }
 

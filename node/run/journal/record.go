@@ -184,6 +184,7 @@ const (
 	EventFinished  EventType = "finished"   // the invocation has delivered all outputs
 	EventCancelled EventType = "cancelled"  // a user has cancelled the run
 	EventLocalOnly EventType = "local-only" // the command writes files, so workers must not get its jobs
+	EventFailed    EventType = "failed"     // the invocation has ended by itself, with failed jobs
 	// EventFilesChanged means that files that the command names have changed while jobs ran.
 	EventFilesChanged EventType = "files-changed"
 )
@@ -193,6 +194,7 @@ type Event struct {
 	Type     EventType `json:"type"`
 	Progress Progress  `json:"progress,omitzero"`
 	Files    []string  `json:"files,omitempty"` // keys of Invocation.Programs
+	Time     int64     `json:"time,omitempty"`  // of EventFailed, in Unix nanoseconds
 }
 
 // Progress has the totals of an invocation. They include the jobs that earlier invocations did.

@@ -38,6 +38,7 @@ type peer struct {
 	events map[EventType]bool
 	// changedFiles has the files of EventFilesChanged.
 	changedFiles []string
+	failedAt     time.Time // the time of EventFailed, or zero
 	// isForgotten is set if the invocation had finished at the last call of forgetFinishedJobs, and has no --key.
 	isForgotten bool
 	claims      map[Hash]jobs.ID // the jobs that it has claimed; nil unless it is live
@@ -133,6 +134,9 @@ func (v *view) readNewEntries(p *peer) (err error) {
 		} else if e, err := decodeEntry(payload); err == nil && e.Event != nil {
 			p.events[e.Event.Type] = true
 			p.changedFiles = append(p.changedFiles, e.Event.Files...)
+			if e.Event.Type == EventFailed {
+				p.failedAt = time.Unix(0, e.Event.Time)
+			}
 		}
 		return nil
 	})

@@ -179,13 +179,13 @@ func (r *reader) scan(ctx context.Context, s source, emit func([]string) error) 
 	return fmt.Errorf("read the values from %s: %w", name, err)
 }
 
-// csvSeparator returns the separator of CSV, or 0 to detect it from the data.
+// csvSeparator returns the separator of CSV.
 func (r *reader) csvSeparator() rune {
 	if r.colsep == nil {
-		return 0
+		return ','
 	}
 	literal, _ := r.colsep.LiteralPrefix()
-	return append([]rune(literal+r.colsep.String()), 0)[0]
+	return append([]rune(literal+r.colsep.String()), ',')[0]
 }
 
 // scanValues calls emit for each value. With -L, a line that ends in a blank continues on the next.

@@ -87,9 +87,6 @@ func (v *Verdict) judgeDoubts(e *Evidence) {
 	if len(e.LeftOnHost) > 0 {
 		v.addDoubt(journal.LeftOnHost, v.listResults(e)...)
 	}
-	if e.Result.Warning() != "" {
-		v.addDoubt(journal.KilledChildren, v.listResults(e)...)
-	}
 }
 
 // listResults returns the target and the matches of --return that the job has written. If there are none, it returns all

@@ -37,8 +37,9 @@ type Evidence struct {
 	Outdated                    map[string]bool // the results that an earlier success has made from other inputs
 	LeftByFailure               map[string]bool // the results that are still as an unfinished attempt of the job left them
 
-	LeftOnHost  []string // new or changed files that were not returned
-	HasArrivals bool     // a host has returned files
+	Cells      []string // the input's name, or the cells of its row
+	LeftOnHost []string // new or changed files that were not returned
+	Children   string   // describes the children that outlived the program; see exec.Result.Warning
 
 	Target                    string // "" means stdout
 	TargetBefore, TargetAfter journal.Stamp
@@ -123,10 +124,19 @@ func Judge(e Evidence) Verdict {
 
 // checkResults returns an error if the program has exited with 0, and its result is nevertheless missing.
 func (e *Evidence) checkResults() error {
-	hasResultFile := e.HasArrivals || len(e.Patterns) > 0
-	if len(e.LeftOnHost) > 0 && !hasResultFile && e.Result.Output.Size() == 0 {
-		return joberr.Final(fmt.Errorf("the program printed nothing and changed %s, which no --return matches; add --return PATTERN, or --shared-fs", display.List(e.LeftOnHost)))
+	if e.Children != "" {
+		reason := e.Children
+		if len(e.Result.KilledInGroup) == 0 { // otherwise the text has the remedy
+			reason += "; make the program wait for its children, or add --wait-children"
+		}
+		return joberr.Final(exec.NewFailure(reason, e.Result, nil))
 	}
+
+	hasResultFile := e.Target != "" || len(e.Patterns) > 0
+	if !hasResultFile && IsResultLeft(e.LeftOnHost, e.Cells, e.Result.Output.Size()) {
+		return joberr.Final(fmt.Errorf("the program changed %s, which no --return matches; add --return PATTERN, or --shared-fs", display.List(e.LeftOnHost)))
+	}
+
 	for i, p := range e.Patterns {
 		matches := e.ReturnsAfter[i]
 		isResult := func(f journal.File) bool { return !e.Salvaged[f.Name] }
@@ -189,7 +199,7 @@ func (v *Verdict) doubtOutdated(e *Evidence, files ...journal.File) {
 	for _, f := range files {
 		names = append(names, f.Name)
 	}
-	v.Warnings = append(v.Warnings, fmt.Sprintf("%s: the job did not write %s again, although its inputs have changed; remove what is out of date", e.Name, display.List(names)))
+	v.Warnings = append(v.Warnings, fmt.Sprintf("%s: the job did not write %s again, although its inputs or its command have changed; remove what is out of date", e.Name, display.List(names)))
 	v.addDoubt(journal.Outdated, files...)
 }
 
@@ -265,10 +275,11 @@ func (v *Verdict) judgeReturns(e *Evidence) {
 type Occupant int
 
 const (
-	Vacant     Occupant = iota // there is no such file
-	OfSameJob                  // returned by an earlier attempt, and unchanged
-	OfOtherJob                 // returned by another job, and unchanged
-	OfUnknown                  // any other existing file
+	Vacant       Occupant = iota // there is no such file
+	OfSameJob                    // returned by an earlier attempt, and unchanged
+	OfOtherJob                   // returned by another job, and unchanged
+	OfCurrentJob                 // like OfOtherJob, and this invocation has made or reused that result
+	OfUnknown                    // any other existing file
 )
 
 // ArrivalEvidence holds the facts that JudgeArrival needs about a file that a host has returned.
@@ -276,6 +287,7 @@ type ArrivalEvidence struct {
 	Old       Occupant
 	IsSent    bool // the old file was sent to the host
 	IsOwnName bool // the file's name derives from the job's input
+	HasFailed bool // the attempt has failed, so the file is not a result
 	IsSame    bool // IsContested holds, but the old file has the same content as the returned one
 }
 
@@ -285,11 +297,12 @@ func (e ArrivalEvidence) IsContested() bool {
 	if e.Old == OfUnknown {
 		return !e.IsSent && !e.IsOwnName
 	}
-	return e.Old == OfOtherJob
+	return e.Old == OfOtherJob || e.Old == OfCurrentJob
 }
 
 // ArrivalVerdict is the result of JudgeArrival.
 type ArrivalVerdict struct {
+	IsCollision bool // the old file stays, and the job fails with CollisionError
 	// KeepsOld, unless "", describes the old file, which is renamed to a backup instead of being overwritten.
 	KeepsOld string
 	// HoldsOld means that the old file is only presumed to be an earlier result of the job, so the caller keeps a copy in
@@ -307,7 +320,9 @@ func JudgeArrival(e ArrivalEvidence) ArrivalVerdict {
 	}
 	switch {
 	case !e.IsContested() || e.IsSame:
-	case e.Old == OfOtherJob:
+	case e.Old == OfCurrentJob && !e.HasFailed:
+		v.IsCollision = true
+	case e.Old != OfUnknown:
 		v.KeepsOld = "that of another job"
 	default:
 		v.KeepsOld = "a file that the host did not have"
@@ -320,6 +335,9 @@ type Contest struct {
 	File       journal.File // its role is Received if a host returned it for Own
 	Own, Other *journal.Attempt
 	IsListed   bool // Other belongs to a different job among the current inputs
+	IsCurrent  bool // this invocation has made or reused the result of Other
+	// WasLeftByFailure is set if a failed attempt had written the file before Own began.
+	WasLeftByFailure bool
 	// IsOwnPattern is set if the file matches a pattern that both attempts have, and that derives from the name of Own's input.
 	IsOwnPattern bool
 }
@@ -335,42 +353,55 @@ func isFromHost(a *journal.Attempt, name string) bool {
 	return f != nil && f.Role == journal.Received
 }
 
-// JudgeCollision reports whether a success has replaced the result of another job. e.Other is the file's previous
-// success, and was is the file's stamp before the first attempt of e.Own's job.
-func JudgeCollision(e Contest, was journal.Stamp) bool {
-	name, other := e.File.Name, e.Other
-	// Only input files prove that the jobs differ. A different input line may just be an edit of this job's line.
-	isOtherFile := IsOfOtherJob(e.Own, other) && e.Own.IsFile && other.IsFile
-	switch {
-	case !e.IsListed && !isOtherFile:
-		return false
-	case e.File.Role == journal.Received && isFromHost(other, name):
-		return false
-	case NamesExactly(e.Own, name) || e.IsOwnPattern:
-		return other.Left(name, was) || other.Author.Segment == e.Own.Author.Segment
-	}
-	return other.Left(name, was) && !other.IsShared // concurrent jobs in one directory see each other's files
-}
-
-// ReuseVerdict is the result of JudgeReuse.
-type ReuseVerdict int
+// ContestVerdict is the result of JudgeCollision and JudgeReuse.
+type ContestVerdict int
 
 const (
-	RunAgain ReuseVerdict = iota
-	KeepResult
-	KeepWithWarning
+	Accept ContestVerdict = iota
+	AcceptWithWarning
+	RunAgain
+	Fail // with CollisionError
 )
 
-// JudgeReuse decides what to do with a finished job whose result file a later attempt has overwritten. Among the jobs of
-// one command the last writer wins, as in a shell loop.
-func JudgeReuse(e Contest) ReuseVerdict {
+// CollisionError returns the error of a job that shares a result with another job of its run.
+func CollisionError(name string) error {
+	return joberr.Final(fmt.Errorf("%s is the result of another job too; give each job its own result names, and keep a shared file out of --return", name))
+}
+
+// JudgeCollision decides about an attempt that has written a file after e.Other, the file's previous success. was is the
+// file's stamp before the first attempt of e.Own's job.
+func JudgeCollision(e Contest, was journal.Stamp) ContestVerdict {
+	name, other := e.File.Name, e.Other
+	isBetweenHosts := e.File.Role == journal.Received && isFromHost(other, name)
+	if !IsOfOtherJob(e.Own, other) || isBetweenHosts {
+		return Accept
+	}
+
+	isExact := NamesExactly(e.Own, name) || e.IsOwnPattern
+	if !isExact && other.IsShared { // concurrent jobs in one directory see each other's files
+		return Accept
+	}
+
+	wasIntact := other.Left(name, was)
+	isWrittenByJobs := isExact || wasIntact || e.WasLeftByFailure // otherwise some other process may keep changing the file
+	switch {
+	case e.IsCurrent && isWrittenByJobs:
+		return Fail
+	case wasIntact && e.Own.IsFile && other.IsFile: // a different line may just be an edit of this job's line
+		return AcceptWithWarning
+	}
+	return Accept
+}
+
+// JudgeReuse decides about a finished job whose result file a later attempt has overwritten.
+func JudgeReuse(e Contest) ContestVerdict {
 	isExact := NamesExactly(e.Own, e.File.Name)
 	mayBeShared := e.Other.IsShared || e.Other.State == journal.Started
 	switch {
 	case e.IsListed && isExact && !isFromHost(e.Other, e.File.Name):
-		return KeepWithWarning
+		return Fail
 	case e.IsListed, !isExact && mayBeShared && IsOfOtherJob(e.Own, e.Other):
-		return KeepResult
+		return Accept
 	}
 	return RunAgain
 }

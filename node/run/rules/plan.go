@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"workmanager/node/internal/display"
 	"workmanager/node/run/journal"
 )
 
@@ -30,6 +31,8 @@ type Facts struct {
 	HasReleasedRecipe bool // Last.Recipe matches the job's recipe as an earlier release computed it
 
 	Update *UpdateFacts // nil without --update, and with --fresh
+	// ChangedFiles has the scripts and files of the command that have changed since Last, if --update acts on that.
+	ChangedFiles []string
 	// LinkErr is set if the target is a link to the input, and the program is not known to have made it.
 	LinkErr error
 
@@ -55,7 +58,7 @@ const (
 	Unfinished        // it was submitted, has failed or was cancelled
 	CutOff            // its program was stopped
 	InputChanged
-	CommandChanged // an argument or a file of --with has changed
+	CommandChanged // an argument or a file of --with has changed, or under --update a file of the command
 	ResultLost
 	Repeated // see run.Policy.RepeatsJobs
 	Purged   // under --key the job does not run again, although its result is erased
@@ -80,6 +83,8 @@ type Decision struct {
 	SetAside []string
 	// Changes has the parts of the command that have changed since the results of a skipped job were made.
 	Changes []string
+	// Outdated has the results that an older version of the command made, and that the job must write again.
+	Outdated []string
 	// Doubts has the recorded doubts about the results of a skipped job; see StandingDoubts.
 	Doubts []journal.Doubt
 	// Unwatched is set if a skipped or reused job has an unwatched input that is newer than a result.
@@ -107,13 +112,18 @@ const (
 	Removed LossCause = iota // removed by the user or by a node
 	Deleted                  // deleted from the journal by retention or by a power cut
 	Damaged
-	Replaced // overwritten by another attempt
-	Rejected // unusable for this run; the user is not notified
+	Replaced   // overwritten by another attempt
+	Unreturned // left on another machine, and declared only since
+	Rejected   // unusable for this run; the user is not notified
 )
 
 // Plan decides whether a job runs.
 func Plan(f Facts) Decision {
 	d := planByRecord(f)
+	if d.Reason == Reuse && f.Update != nil && len(f.ChangedFiles) > 0 && !f.Update.editsInPlace(f.Last.InputChange) {
+		d = Decision{Reason: CommandChanged, Explanation: display.List(f.ChangedFiles) + " changed", Generation: NextGeneration(f)}
+	}
+
 	isReplaced := f.Loss != nil && f.Loss.Cause == Replaced // --update may accept the other attempt's result
 	isLost := d.Reason == ResultLost && !isReplaced
 	isFinal := d.Reason == Reuse || d.Reason == Purged || isLost // --update does not override these decisions

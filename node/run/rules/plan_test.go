@@ -108,6 +108,11 @@ func TestJudge(t *testing.T) {
 		{name: "input grown again", evidence: Evidence{InputBefore: old, InputAfter: changed, Grown: []string{"a"}, HadGrown: true, HasOtherResult: true}, hasChangedInput: true, isReplaced: true},
 		{name: "a returned file was there", evidence: Evidence{ReturnsBefore: returned, ReturnsAfter: returned}, warnings: 1},
 		{name: "a returned file of an earlier attempt", evidence: Evidence{ReturnsBefore: returned, ReturnsAfter: returned, Written: []string{"r"}}},
+		{name: "a killed child", evidence: Evidence{Children: "killed sleep"}, stdout: "x", fails: true, isFinal: true},
+		{name: "a file left by a silent job", evidence: Evidence{LeftOnHost: []string{"sim.log"}}, fails: true, isFinal: true},
+		{name: "a file left that is named after the input", evidence: Evidence{Cells: []string{"in/a.txt"}, LeftOnHost: []string{"a.out"}}, stdout: "x", fails: true, isFinal: true},
+		{name: "a log left beside the output", evidence: Evidence{Cells: []string{"in/a.txt"}, LeftOnHost: []string{"sim.log"}}, stdout: "x"},
+		{name: "a file left beside a target", evidence: Evidence{Cells: []string{"a"}, LeftOnHost: []string{"a.tmp"}, Target: "t"}, placement: ToTarget},
 		{name: "the program's target and output", evidence: Evidence{Target: "t", TargetAfter: changed}, stdout: "x", fails: true, isFinal: true},
 	} {
 		tc.evidence.Result = &exec.Result{Output: command.BytesOutput([]byte(tc.stdout))}

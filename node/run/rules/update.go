@@ -18,6 +18,16 @@ type UpdateFacts struct {
 	IsPartMissing bool            // a result file selected by a directory or wildcard pattern no longer exists
 	NewestInput   journal.File
 	Edits         Edits
+	// NamedResults has the results of --return that the job's input or one of its cells names.
+	NamedResults []string
+}
+
+// editsInPlace reports whether running the job again may apply an edit twice. change is from its last success.
+func (u *UpdateFacts) editsInPlace(change journal.InputChange) bool {
+	if len(u.NamedResults) == 0 {
+		return change.HasChanged()
+	}
+	return slices.ContainsFunc(u.NamedResults, func(name string) bool { return !u.Last.HasCreated(name) })
 }
 
 // IsOfLastSuccess reports whether the job's last attempt succeeded and the file is unchanged since that attempt.
@@ -32,7 +42,9 @@ type ResultFacts struct {
 	// file is judged by its age.
 	Writer  *journal.Attempt
 	Changes []string // the files and variables of the command that have changed since Writer
-	IsInUse bool     // the file is the job's input, or Writer is still running
+	// ChangedFiles is Changes without variables and programs on the PATH, which may change without affecting a result.
+	ChangedFiles []string
+	IsInUse      bool // the file is the job's input, or Writer is still running
 }
 
 // IsUnfinished reports whether an attempt began the result, and did not finish it.
@@ -76,18 +88,64 @@ func planUpdate(f Facts, d Decision) Decision {
 			d.Explanation = why
 			return d
 		}
-		skip.Changes = MergeNames(skip.Changes, r.Changes)
-		if r.Writer != nil && r.Writer.Author.Command != u.Job.Author.Command {
-			skip.Changes = MergeNames(skip.Changes, []string{"the command"})
+		if hasLeftResult(u, r.Writer) {
+			d.Explanation = "a newly declared result may have been left on another machine"
+			return d
 		}
+		skip.Changes = MergeNames(skip.Changes, slices.Concat(r.Changes, listCommandChanges(u, r)))
 		if r.Writer != nil && skip.Unwatched == nil { // compare with the mtime, since a renewal advances Writer.Time
 			skip.Unwatched = findNewer(listUnknown(u.Job.Inputs, r.Writer.Inputs), r.Name, r.Stamp.Mtime)
 		}
 	}
+
+	if changes, outdated := findOutdated(u, results); len(changes) > 0 {
+		d.Explanation = display.List(changes) + " changed"
+		d.Outdated = outdated
+		return d
+	}
+
 	if len(skip.Changes) > 0 {
 		skip.Explanation += ", but " + display.List(skip.Changes) + " changed since"
 	}
 	return skip
+}
+
+// hasLeftResult reports whether an attempt, which may be nil, left files on another machine, and lacked a pattern that
+// the job has now.
+func hasLeftResult(u *UpdateFacts, a *journal.Attempt) bool {
+	if a == nil || !slices.ContainsFunc(a.Doubts, func(d journal.Doubt) bool { return d.Kind == journal.LeftOnHost }) {
+		return false
+	}
+	hasRunWithPatterns := u.Last != nil && !u.Last.Time.Before(a.Time)
+	isNew := func(pattern string) bool { return !slices.Contains(a.Patterns, pattern) }
+	return !hasRunWithPatterns && slices.ContainsFunc(u.Job.Patterns, isNew)
+}
+
+// listCommandChanges returns how the command or its files differ from those that made a result.
+func listCommandChanges(u *UpdateFacts, r ResultFacts) []string {
+	if r.Writer != nil && r.Writer.Author.Command != u.Job.Author.Command {
+		return []string{"the command"}
+	}
+	return r.ChangedFiles
+}
+
+// findOutdated returns the changes of the command for which a job runs again, and the job's results that precede them.
+func findOutdated(u *UpdateFacts, results []ResultFacts) (changes, outdated []string) {
+	for _, r := range results {
+		names := listCommandChanges(u, r)
+		if len(names) == 0 {
+			continue
+		}
+		if u.editsInPlace(r.Writer.InputChange) {
+			return nil, nil
+		}
+
+		changes = MergeNames(changes, names)
+		if !r.Writer.IsShared || NamesExactly(u.Job, r.Name) { // otherwise a concurrent job may have written it
+			outdated = append(outdated, r.Name)
+		}
+	}
+	return changes, outdated
 }
 
 // listDoubts returns the doubts of the attempts that wrote a job's results. It includes those of the job's last attempt, even

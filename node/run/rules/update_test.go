@@ -29,6 +29,12 @@ func TestPlan_update(t *testing.T) {
 	otherCommand := func(a *journal.Attempt) { a.Author.Command, a.Words = "d", journal.Hash{1} }
 	otherLine := func(a *journal.Attempt) { a.Line = journal.Hash{1} }
 	writtenBy := func(a *journal.Attempt) [][]ResultFacts { return [][]ResultFacts{{{File: result, Writer: a}}} }
+	editedInput := func(a *journal.Attempt) { a.InputChange = journal.InputChanged }
+	created := func(a *journal.Attempt) { a.Inputs = []journal.File{{Name: "r", Role: journal.Returned}} }
+	script := []string{"s.py"}
+	changedScript := func(a *journal.Attempt) [][]ResultFacts {
+		return [][]ResultFacts{{{File: result, Writer: a, Changes: script, ChangedFiles: script}}}
+	}
 	newer := journal.File{Name: "in", Stamp: journal.Stamp{Mtime: 6}}
 	cutOff := &journal.Record{State: journal.Started, ID: jobs.ID{2}, Time: time.Unix(9, 0)}
 	done := &journal.Record{State: journal.Done}
@@ -63,11 +69,27 @@ func TestPlan_update(t *testing.T) {
 		},
 		{name: "another line", update: UpdateFacts{Results: writtenBy(attempt(otherLine))}, explanation: "its line or a cell changed"},
 		{name: "another number", update: UpdateFacts{Results: writtenBy(attempt(func(a *journal.Attempt) { a.Words[0]++ }))}, explanation: "an argument changed"},
-		{name: "another command", update: UpdateFacts{Results: writtenBy(attempt(otherCommand))}, isSkipped: true, changes: []string{"the command"}},
+		{name: "another command", update: UpdateFacts{Results: writtenBy(attempt(otherCommand))}, explanation: "the command changed"},
+		{name: "another script", update: UpdateFacts{Results: changedScript(attempt())}, explanation: "s.py changed"},
 		{
-			name:      "another script",
-			update:    UpdateFacts{Results: [][]ResultFacts{{{File: result, Writer: attempt(), Changes: []string{"s.py"}}}}},
-			isSkipped: true, changes: []string{"s.py"},
+			name: "another script in an unfinished run", facts: Facts{Last: done, ChangedFiles: script},
+			update: UpdateFacts{Results: changedScript(attempt())}, explanation: "s.py changed",
+		},
+		{
+			name:      "another variable",
+			update:    UpdateFacts{Results: [][]ResultFacts{{{File: result, Writer: attempt(), Changes: []string{"$TOKEN"}}}}},
+			isSkipped: true, changes: []string{"$TOKEN"},
+		},
+		{name: "another script that has edited its input", update: UpdateFacts{Results: changedScript(attempt(editedInput))}, isSkipped: true, changes: script},
+		{
+			name:      "another script whose result may be its input",
+			update:    UpdateFacts{Results: changedScript(attempt()), Last: attempt(), NamedResults: []string{"r"}},
+			isSkipped: true, changes: script,
+		},
+		{
+			name:        "another script that has created the file of a cell",
+			update:      UpdateFacts{Results: changedScript(attempt()), Last: attempt(created), NamedResults: []string{"r"}},
+			explanation: "s.py changed",
 		},
 
 		{name: "unfinished", update: UpdateFacts{Results: writtenBy(attempt(failed, otherCommand))}, explanation: "an attempt began r and did not finish"},
@@ -107,29 +129,31 @@ func TestPlan_update(t *testing.T) {
 
 func TestJudge_contest(t *testing.T) {
 	was := journal.Stamp{Size: 1, Mtime: 1}
+	unlisted := func(e *Contest) { e.IsListed, e.IsCurrent = false, false }
 	for _, tc := range []struct {
-		name, pattern string
-		change        func(*Contest)
-		isCollision   bool
-		reuse         ReuseVerdict
+		name, pattern    string
+		change           func(*Contest)
+		collision, reuse ContestVerdict
 	}{
-		{"another job", "d/r", func(*Contest) {}, true, KeepWithWarning},
-		{"another job, in a directory", "d", func(*Contest) {}, true, KeepResult},
-		{"a concurrent job, in a directory", "d", func(e *Contest) { e.Other.IsShared = true }, false, KeepResult},
-		{"a concurrent job with the same stem", "d/r*", func(e *Contest) { e.Other.IsShared, e.IsOwnPattern = true, true }, true, KeepResult},
-		{"an earlier version of the line", "d/r", func(e *Contest) { e.IsListed = false }, false, RunAgain},
-		{"a file that is no input now", "d/r", func(e *Contest) { e.IsListed, e.Own.IsFile, e.Other.IsFile = false, true, true }, true, RunAgain},
-		{"another command", "d/r", func(e *Contest) { e.IsListed, e.Other.Author = false, &journal.Author{Command: "x"} }, false, RunAgain},
-		{"both on hosts", "d/r", func(e *Contest) { e.File.Role, e.Other.Files[0].Role = journal.Received, journal.Received }, false, KeepResult},
+		{"another job", "d/r", func(*Contest) {}, Fail, Fail},
+		{"another job, in a directory", "d", func(*Contest) {}, Fail, Accept},
+		{"a file that someone else has changed, in a directory", "d", func(e *Contest) { e.Other.Files = nil }, Accept, Accept},
+		{"a repeated collision, in a directory", "d", func(e *Contest) { e.Other.Files, e.WasLeftByFailure = nil, true }, Fail, Accept},
+		{"a concurrent job, in a directory", "d", func(e *Contest) { e.Other.IsShared = true }, Accept, Accept},
+		{"a concurrent job with the same stem", "d/r*", func(e *Contest) { e.Other.IsShared, e.IsOwnPattern = true, true }, Fail, Accept},
+		{"an earlier version of the line", "d/r", unlisted, Accept, RunAgain},
+		{"a file that is no input now", "d/r", func(e *Contest) { unlisted(e); e.Own.IsFile, e.Other.IsFile = true, true }, AcceptWithWarning, RunAgain},
+		{"another command", "d/r", func(e *Contest) { unlisted(e); e.Other.Author = &journal.Author{Command: "x"} }, Accept, RunAgain},
+		{"both on hosts", "d/r", func(e *Contest) { e.File.Role, e.Other.Files[0].Role = journal.Received, journal.Received }, Accept, Accept},
 	} {
 		author := new(journal.Author)
 		e := Contest{
-			File: journal.File{Name: "d/r"}, Own: &journal.Attempt{Author: author, Patterns: []string{tc.pattern}}, IsListed: true,
+			File: journal.File{Name: "d/r"}, Own: &journal.Attempt{Author: author, Patterns: []string{tc.pattern}}, IsListed: true, IsCurrent: true,
 			Other: &journal.Attempt{Author: author, State: journal.Done, Line: journal.Hash{1}, Files: []journal.File{{Name: "d/r", Stamp: was}}},
 		}
 		tc.change(&e)
-		if isCollision, reuse := JudgeCollision(e, was), JudgeReuse(e); isCollision != tc.isCollision || reuse != tc.reuse {
-			t.Errorf("%s: got the collision %t and the verdict %d", tc.name, isCollision, reuse)
+		if collision, reuse := JudgeCollision(e, was), JudgeReuse(e); collision != tc.collision || reuse != tc.reuse {
+			t.Errorf("%s: got the verdicts %d and %d", tc.name, collision, reuse)
 		}
 	}
 }

@@ -98,6 +98,12 @@ func (b *backend) Restore(ctx context.Context, j *run.Job) error {
 	return b.submit(ctx, j, j.Record.ID)
 }
 
+// Verify does not ask the node for the output.
+func (b *backend) Verify(j *run.Job) error {
+	_, err := b.Recorder.CheckFiles(j)
+	return err
+}
+
 // submit gets the result of a job from the node. doneID is the job's ID if it is recorded as done.
 func (b *backend) submit(ctx context.Context, j *run.Job, doneID jobs.ID) error {
 	spec := Spec{
@@ -174,6 +180,8 @@ func (b *backend) convertError(j *run.Job, err error) error {
 	switch {
 	case errors.Is(err, ErrCancelledEarlier) && b.Past.WasCancelled && b.Config.Key == "":
 		return &rules.LostResult{Cause: rules.Rejected, Text: "the run was cancelled"} // the user is now resuming the cancelled run
+	case errors.Is(err, errUnquoted):
+		return &rules.LostResult{Cause: rules.Rejected, Text: err.Error()}
 	case errors.Is(err, ErrCancelled):
 		return run.ErrJobCancelled
 	case errors.Is(err, ErrPurged):

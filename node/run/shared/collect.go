@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
 	"workmanager/node/run"
 	"workmanager/node/run/journal"
@@ -140,6 +141,10 @@ func (b *backend) checkUnrecordedResult(ctx context.Context, j *run.Job, remote 
 		return err
 	}
 	stderr, lost := exec.CutLostFiles(stored)
+	if warning := exec.FindWarning(stderr); warning != "" {
+		b.Printer.LogRemote(j, stderr)
+		return fmt.Errorf("the worker %s; make the program wait for its children", warning)
+	}
 	if len(lost) > 0 {
 		return b.handleLostFiles(j, stderr, lost)
 	}
@@ -149,10 +154,12 @@ func (b *backend) checkUnrecordedResult(ctx context.Context, j *run.Job, remote 
 	return nil
 }
 
-// handleLostFiles handles a job that wrote files on a worker, from where only stdout is returned. If the job printed
-// nothing, the files are taken to be its result, and the remaining jobs run on this machine if the mode allows that.
+// handleLostFiles handles a job that wrote files on a worker, from where only stdout is returned. If the files seem to be
+// its result, it and the remaining jobs run on this machine if the mode allows that. Otherwise it fails.
 func (b *backend) handleLostFiles(j *run.Job, stderr []byte, lost []string) error {
-	if !b.Config.Elsewhere && j.Bytes == 0 {
+	isResultLeft := j.Target == nil && rules.IsResultLeft(lost, j.Input.Fields, j.Bytes)
+	needsThisMachine := isResultLeft || j.Bytes == 0
+	if needsThisMachine && !b.Config.Elsewhere {
 		if b.run.KeepFromWorkers() {
 			b.Config.Observer.Notice(fmt.Sprintf("%s: the program wrote files on a worker (%s), and only stdout comes back; the remaining jobs run on this machine",
 				j.Name, strings.Join(lost, ", ")))
@@ -167,8 +174,9 @@ func (b *backend) handleLostFiles(j *run.Job, stderr []byte, lost []string) erro
 
 	b.Printer.LogRemote(j, stderr)
 	j.Record.LostFiles = lost
-	if j.Target != nil && slices.Contains(lost, filepath.Clean(j.Target.Name)) {
-		return fmt.Errorf("the program wrote %s on a worker, where the file was deleted; let the program write to stdout, or run it on this machine", j.Target.Name)
+	isTargetLeft := j.Target != nil && slices.Contains(lost, filepath.Clean(j.Target.Name))
+	if isResultLeft || isTargetLeft {
+		return fmt.Errorf("the program wrote %s on a worker, where files are deleted; let the program write to stdout, or run it on this machine", display.List(lost))
 	}
 	return nil
 }

@@ -36,6 +36,7 @@ var (
 	ErrCancelled        = errors.New("the job was cancelled")
 	ErrCancelledEarlier = fmt.Errorf("%w earlier", ErrCancelled)
 
+	errUnquoted  = errors.New("an earlier release submitted the job with its input unquoted")
 	errInputLost = errors.New("the input or output was lost with a disk")
 	errConflict  = errors.New("the job was submitted before with another input, or for this machine only; repeat the earlier command, or start over with --fresh or another --key")
 )
@@ -275,6 +276,8 @@ func (r *Run) dispatch(ctx context.Context, j *Job) (Step, error) {
 		return 0, ErrCancelledEarlier
 	case s.Rank == jobs.Cancelled:
 		return 0, ErrCancelled
+	case s.Rank == jobs.Failed && j.form.isVerbatim && j.statusOrigin == fromEarlierInvocation:
+		return 0, errUnquoted // a retry on a worker would execute the input as code again
 	case s.Rank == jobs.Failed && mayReopen:
 		if err := r.queue.Retry(ctx, s.ID); err != nil {
 			return 0, err

@@ -21,11 +21,13 @@ type Columns struct {
 	TitleLines int
 }
 
-// ReadColumns returns the columns of a table, and sets table.HasHeader and table.HeaderLine. words are the texts that may
+// ReadColumns returns the columns of a table, and sets the table's fields for its header. words are the texts that may
 // have placeholders, such as the words of the command. The first row is a header if hasHeader is set, or if a placeholder
 // names one of its cells, as {size} names the cell "size". If a later line is a better header, the lines above it are a
 // title or a comment.
 func ReadColumns(ctx context.Context, table *input.Table, hasHeader bool, words []string) (*Columns, error) {
+	table.CountNames = func(cells []string) int { return countNames(cells, words) }
+
 	c := new(Columns)
 	readFirstRow := func() error {
 		return table.Peek(ctx, func(row input.Row) bool {

@@ -80,6 +80,21 @@ func TestReadColumns_choosesTheHeader(t *testing.T) {
 	}
 }
 
+func TestReadColumns_nameDecidesTheSeparator(t *testing.T) {
+	for _, tc := range []struct{ text, command, want string }{
+		{"name;Preis, EUR\na;1,5\n", "{name}", "[a 1,5]"},
+		{"name;Preis, EUR\na;1,5\n", "{Preis, EUR}", "[a 1,5]"},
+		{"Preise\nname;Preis, EUR, netto\na;1,5\n", "{name}", "[a 1,5]"},
+		{"name,tags;more\na,x;y\n", "{name}", "[a x;y]"},
+		{"name|size\na|1\n", "{size}", "[a 1]"},
+		{"pet\ncat|dog\n", "{pet}", "[cat|dog]"},
+	} {
+		if got := readTable(t, &input.Table{List: input.List{Paths: []string{writeTable(t, tc.text)}}}, tc.command); got != tc.want {
+			t.Errorf("%+v: got %s", tc, got)
+		}
+	}
+}
+
 func TestReadColumns_readsAheadInAStreamOnlyForAMissingName(t *testing.T) {
 	errWaited := errors.New("waited for the second row")
 	for command, want := range map[string]error{"{a}": nil, "{1} {print}": nil, "{}": nil, "{sample}": errWaited} {

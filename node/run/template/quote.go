@@ -10,8 +10,8 @@ import (
 // shellSyntax has the characters with which text can end a string or start a command.
 const shellSyntax = "$`\\\"';&|<>()\n"
 
-// HasShellSyntax reports whether a shell would read a part of text as code.
-func HasShellSyntax(text string) bool { return strings.ContainsAny(text, shellSyntax) }
+// hasShellSyntax reports whether a shell would read a part of text as code.
+func hasShellSyntax(text string) bool { return strings.ContainsAny(text, shellSyntax) }
 
 // IsAlphanumeric reports whether c is an ASCII letter or digit.
 func IsAlphanumeric(c rune) bool {
@@ -83,7 +83,7 @@ func (q *quoter) insert(value string, p position, d dialect) bool {
 		return true
 	}
 	switch {
-	case p.isEscaped, p.quoting == arithmetic, p.isReparsed && HasShellSyntax(value):
+	case p.isEscaped, p.quoting == arithmetic, p.isReparsed && hasShellSyntax(value):
 		return false
 	case p.quoting == comment:
 		q.script.WriteString("_")

@@ -109,6 +109,9 @@ type position struct {
 	isReparsedWord bool
 	// isFirstWord is set where a value with "=" would be an assignment.
 	isFirstWord bool
+	// isCommand is set where the placeholder alone is the first word of a command, and isEvaluated where it alone is the
+	// argument of eval.
+	isCommand, isEvaluated bool
 	// startsWord and endsWord are set outside quotes, where no text of the same word precedes or follows.
 	startsWord, endsWord bool
 }
@@ -126,6 +129,8 @@ const hole = string(rune(placeholderByte))
 func locatePlaceholders(script Pattern, d dialect) {
 	l := lexer{text: script.withPlaceholderBytes(), dialect: d, stack: []frame{{}}, placeholderPositions: map[int]position{}}
 	l.run()
+	l.markCommands()
+
 	offset := 0
 	for i, s := range script {
 		if s.value == nil {
@@ -138,6 +143,27 @@ func locatePlaceholders(script Pattern, d dialect) {
 		}
 		script[i].position = p
 		offset++
+	}
+}
+
+// beforeNonCommand matches the text before a word that the scanner takes for a command, although it is the first element of
+// an array or a pattern in a case statement.
+var beforeNonCommand = lazyregexp.New(`(=\(|;;|\scase\s+\S+\s+in)\s*$`)
+
+// markCommands sets isCommand and isEvaluated in the positions that the lexer has found.
+func (l *lexer) markCommands() {
+	for _, words := range scanScript(l.text, 0, l.dialect).commands {
+		words = slices.DeleteFunc(words, func(w scriptWord) bool { return w.command == "" || w.redirection != "" })
+		for i, w := range words {
+			if string(w.text) != hole || beforeNonCommand.MatchString(" "+l.text[:w.start]) {
+				continue
+			}
+			if p, ok := l.placeholderPositions[w.holes[0]]; ok {
+				p.isCommand = i == 0 && p.quoting == unquoted
+				p.isEvaluated = i == 1 && len(words) == 2 && w.command == "eval"
+				l.placeholderPositions[w.holes[0]] = p
+			}
+		}
 	}
 }
 

@@ -11,7 +11,7 @@
 //
 // A record with columns also has {2}, {name}, and forms such as {2.} and {name/}.
 //
-// In the script of "sh -c", a file name is quoted so that the shell reads it as data.
+// In the script of "sh -c", a value is quoted so that the shell reads it as data.
 package template
 
 import (
@@ -246,12 +246,16 @@ func (c *Command) Values(r input.Record) (values []string) {
 
 // QuotedWords is like Words, but quotes the values in a shell script. It returns an error
 // if a value cannot be made safe at its position.
-func (c *Command) QuotedWords(r input.Record) ([]string, error) { return c.quoteWords(r, "''") }
+func (c *Command) QuotedWords(r input.Record) ([]string, error) { return c.quoteWords(r, "''", false) }
+
+// LineWords is like QuotedWords, for a line that names no file. Such a line is code where its placeholder is the first word
+// of a command, or the argument of eval.
+func (c *Command) LineWords(r input.Record) ([]string, error) { return c.quoteWords(r, "''", true) }
 
 // ReleasedWords is like QuotedWords, but inserts nothing for an empty cell, as earlier releases did.
-func (c *Command) ReleasedWords(r input.Record) ([]string, error) { return c.quoteWords(r, "") }
+func (c *Command) ReleasedWords(r input.Record) ([]string, error) { return c.quoteWords(r, "", false) }
 
-func (c *Command) quoteWords(r input.Record, emptyWord string) ([]string, error) {
+func (c *Command) quoteWords(r input.Record, emptyWord string, isLine bool) ([]string, error) {
 	words := c.Words(r)
 	if c.script < 0 {
 		return words, nil
@@ -259,8 +263,14 @@ func (c *Command) quoteWords(r input.Record, emptyWord string) ([]string, error)
 
 	var q quoter
 	for _, s := range c.words[c.script] {
+		if isLine && s.position.isEvaluated {
+			s.position.isReparsed = false
+		}
+
 		if s.value == nil {
 			q.script.WriteString(s.text)
+		} else if isLine && s.position.isCommand {
+			q.script.WriteString(s.value(r))
 		} else if s.isEmptyWord(r) {
 			q.script.WriteString(emptyWord)
 		} else if value := s.value(r); !q.insert(value, s.position, c.dialect) {
@@ -280,32 +290,6 @@ func (s segment) isEmptyWord(r input.Record) bool {
 // HasEmptyWord reports whether QuotedWords inserts an empty cell as an empty word.
 func (c *Command) HasEmptyWord(r input.Record) bool {
 	return c.script >= 0 && slices.ContainsFunc(c.words[c.script], func(s segment) bool { return s.isEmptyWord(r) })
-}
-
-// StartsComment reports whether a "#" in a value begins a comment in the script that Words returns.
-func (c *Command) StartsComment(r input.Record) bool {
-	return c.script >= 0 && slices.ContainsFunc(c.words[c.script], func(s segment) bool {
-		if s.value == nil || s.position.quoting != unquoted {
-			return false
-		}
-		value := s.value(r)
-		if s.position.startsWord && strings.HasPrefix(value, "#") {
-			return true
-		}
-		return strings.Contains(value, " #") || strings.Contains(value, "\t#")
-	})
-}
-
-// SplitsValue reports whether a shell splits a value at a blank in the script that Words returns. A placeholder that is
-// the whole script does not count, since its value is meant as a command.
-func (c *Command) SplitsValue(r input.Record) bool {
-	if c.script < 0 {
-		return false
-	}
-	isSplit := func(s segment) bool {
-		return s.value != nil && s.position.quoting == unquoted && strings.ContainsAny(s.value(r), " \t")
-	}
-	return slices.ContainsFunc(c.words[c.script], isSplit) && strings.TrimSpace(c.Script()) != hole
 }
 
 // gnuOnlyPlaceholder matches placeholders of GNU parallel that are plain text here. The first group excludes shell

@@ -109,35 +109,29 @@ func TestQuotedWords_emptyCellIsAWord(t *testing.T) {
 	}
 }
 
-func TestStartsComment(t *testing.T) {
-	for _, tc := range []struct {
-		script, line string
-		want         bool
-	}{
-		{"echo {} x", "Track #3", true},
-		{"echo {} x", "#3", true},
-		{"echo {/} x", "a/#3", true},
-		{"echo {} x", "a#3", false},
-		{"echo a{} x", "#3", false},
-		{`echo "{}" '{}' # {}`, "Track #3", false},
-	} {
-		if got := parse([]string{"sh", "-c", tc.script}, Default).StartsComment(input.Record{Fields: []string{tc.line}}); got != tc.want {
-			t.Errorf("%q for %q: got %t", tc.script, tc.line, got)
-		}
-	}
-}
+func TestLineWords_quotesALineUnlessItIsACommand(t *testing.T) {
+	for script, want := range map[string]string{
+		"{}":                    "a; b",
+		"cd x && {} >log":       "cd x && a; b >log",
+		"if A=1 {}; then :; fi": "if A=1 a; b; then :; fi",
+		">log {}":               ">log a; b",
+		`echo "$({})" {}`:       `echo "$(a; b)" 'a; b'`,
+		"eval {}":               "eval 'a; b'",
+		`eval "{}"`:             `eval "a; b"`,
 
-func TestSplitsValue(t *testing.T) {
-	for script, want := range map[string]bool{
-		"weather {}": true, "city={}; weather": true, `echo "$(weather {.})"`: true, "{} >log": true,
-		"{}": false, " {}\n": false, `weather "{}" '{}' {#} # {}`: false, "cat <<E\n{}\nE": false,
+		"echo {}":                     "echo 'a; b'",
+		`"{}"`:                        `"a; b"`,
+		"{}.sh":                       "'a; b'.sh",
+		"x={}":                        "x='a; b'",
+		"nice {}":                     "nice 'a; b'",
+		"echo >|{}":                   "echo >|'a; b'",
+		"x=({})":                      "x=('a; b')",
+		"case x in y) ;; {}) ;; esac": "case x in y) ;; 'a; b') ;; esac",
+		"eval echo {}":                "",
 	} {
-		c := parse([]string{"sh", "-c", script}, Default)
-		if got := c.SplitsValue(input.Record{Fields: []string{"New York"}}); got != want {
-			t.Errorf("%q: got %t", script, got)
-		}
-		if c.SplitsValue(input.Record{Fields: []string{"Paris"}}) {
-			t.Errorf("%q splits a value without a blank", script)
+		words, err := parse([]string{"sh", "-c", script}, Default).LineWords(input.Record{Fields: []string{"a; b"}})
+		if (err != nil) != (want == "") || err == nil && words[2] != want {
+			t.Errorf("%q: got %q and %v, want %q", script, words, err, want)
 		}
 	}
 }

@@ -40,6 +40,7 @@ func runFlags() []cli.Flag {
 		&cli.BoolFlag{Name: "csv", Usage: "run a job for each row of CSV in stdin or the files; {2} or {name} is a column", DisableDefaultText: true},
 		&cli.BoolFlag{Name: "update", Usage: "skip a job whose results of --out and --return are up to date: by their record, or else by age", DisableDefaultText: true},
 		&cli.BoolFlag{Name: "fresh", Usage: "start over instead of resuming", DisableDefaultText: true},
+		&cli.BoolFlag{Name: "resume", Usage: "resume even if the earlier results are old, or a script, file or variable of the command has changed", DisableDefaultText: true},
 		&cli.BoolFlag{Name: "dry-run", Usage: "print the commands and run nothing", DisableDefaultText: true},
 		&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print only failures and warnings about results on stderr: no stderr of jobs, notices or progress", DisableDefaultText: true},
 
@@ -51,7 +52,7 @@ func runFlags() []cli.Flag {
 
 		&cli.GenericFlag{Name: "needs", Value: &term.FileNames{}, Usage: "each job also reads the files that match `PATTERN`, as in '{}.bai', and runs again if they change; may be repeated", Category: groupResume},
 		&cli.GenericFlag{Name: "with", Value: &term.FileNames{}, Usage: "the jobs need `FILE`, or a directory: hosts and workers get a copy, and all jobs run again if it changes; may be repeated", Category: groupResume},
-		&cli.StringSliceFlag{Name: "env", Usage: "the jobs read the variable `NAME`: hosts and workers get it, and a resume warns if it has changed; may be repeated", Category: groupResume},
+		&cli.StringSliceFlag{Name: "env", Usage: "the jobs read the variable `NAME`: hosts and workers get it, and a resume is refused if it has changed; may be repeated", Category: groupResume},
 		&cli.StringFlag{Name: "key", Usage: "never run a job twice under this `KEY`, even after the run has finished: for cron", Category: groupResume},
 		&cli.StringFlag{Name: "label", Usage: "distinguish this run from another of the same command by `TEXT`", Category: groupResume},
 		&cli.BoolFlag{Name: "explain", Usage: "print for each job whether it would run and why, and run nothing", DisableDefaultText: true, Category: groupResume},

@@ -54,12 +54,13 @@ func Command(ui *term.Terminal) *cli.Command {
 			"  workmanager run *.wav -- ffmpeg -y -i {} {.}.mp3\n" +
 			"  seq 1000 | workmanager run --lines -- ./simulate.py --seed {}\n" +
 			"  find . -name '*.log' -print0 | workmanager run -0 --files-from - -- sh -c 'grep ERROR | sort'\n\n" +
-			"No shell is started unless the command names one. File names are quoted in its script.\n" +
+			"No shell is started unless the command names one. Inputs are quoted in its script.\n" +
 			"Each job's stderr, and the stdout of a failed job, are printed on stderr.\n\n" +
 			"Without --node the jobs are recorded in a journal in ~/.local/state/workmanager. After\n" +
 			"Ctrl-C, a crash or a failed job, the same command in the same directory resumes: it runs\n" +
 			"only the jobs that are unfinished or whose input has changed. --fresh starts over, and so\n" +
-			"does a command whose jobs have all succeeded. 'workmanager runs' lists unfinished runs.\n\n" +
+			"does a command whose jobs have all succeeded. 'workmanager runs' lists unfinished runs. A\n" +
+			"resume that would reuse outdated results is refused, unless --resume is given.\n\n" +
 			"With --ssh, --via or --slurm, other machines run jobs too; they need only sh. Inputs, the\n" +
 			"files that the command names and those of --with are copied there, and stdout and the files\n" +
 			"of --return come back. See the manual page hosts.md.\n\n" +
@@ -253,7 +254,7 @@ func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool))
 	files, command := splitRun(c.Args().Slice())
 	cfg := run.Config{
 		Command: command, Placeholder: c.String("placeholder"), Kind: c.String("kind"), Label: c.String("label"), Key: c.String("key"), Fresh: c.Bool("fresh"),
-		Update: c.Bool("update"), Needs: c.Generic("needs").(*term.FileNames).List,
+		Resume: c.Bool("resume"), Update: c.Bool("update"), Needs: c.Generic("needs").(*term.FileNames).List,
 		Out: c.String("out"), Stdout: ui.Stdout, MaxOutput: c.Generic("max-output").(*term.Size).Bytes,
 		Retries: c.Int("retries"), Timeout: c.Duration("job-timeout"), WaitChildren: c.Bool("wait-children"), Priority: c.Int("priority"),
 		Worker: jobs.RunWorkerPrefix + term.WorkerName(term.Hostname()), Cores: c.Int("cores"), Memory: c.Generic("memory").(*term.Size).Bytes,
@@ -282,6 +283,7 @@ func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool))
 	}
 
 	workersHaveCommand := cfg.Elsewhere && cfg.Kind != ""
+	decidesReruns := cfg.Fresh || cfg.Update || cfg.Key != ""
 	storesOutputs := cfg.Out == "" || cfg.Node != "" || cfg.Key != ""
 	switch {
 	case cfg.Elsewhere && cfg.ControlsStarts():
@@ -306,6 +308,8 @@ func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool))
 		err = term.Usagef("-I is empty: give the text that stands for the input, as in -I @")
 	case cfg.Fresh && cfg.Key != "":
 		err = term.Usagef("--fresh conflicts with --key, under which no job runs twice: use another --key")
+	case cfg.Resume && decidesReruns:
+		err = term.Usagef("--resume conflicts with --fresh, --update and --key, which decide for themselves what runs again")
 	}
 
 	switch {

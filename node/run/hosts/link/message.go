@@ -59,6 +59,8 @@ type Job struct {
 	ReturnsInPlace bool
 	// ReturnsOnFailure sends the matching files also if the program fails.
 	ReturnsOnFailure bool
+	// ReturnsSetup sends a matching file of the Setup if the program has changed it, so that the near end can fail the job.
+	ReturnsSetup bool
 	// Cleanup applies to a Dir that is not private. It removes from Dir the files that the job received and returned.
 	Cleanup bool
 

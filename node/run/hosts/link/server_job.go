@@ -113,6 +113,7 @@ func (s *server) handleRun(ctx context.Context, body io.Reader, out *responseWri
 		if err := j.private.prepare(j.MakeDirs, staging, j.inputs); err != nil {
 			return fmt.Errorf("prepare the directory: %w", err)
 		}
+		j.private.hashInputs(j.Return)
 	}
 	s.notePreexistingFiles(&j)
 	o, err := s.execute(ctx, &j, out)
@@ -275,11 +276,11 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 		names, dirs := new(fileglob.Finder).FindWithDirs(base, p)
 		emptyDirs = append(emptyDirs, dirs...)
 		for _, name := range names {
-			if j.private != nil && j.private.isSetupFile(name) {
+			if j.isWithheld(name) {
 				hasSetupFile = true
 				continue
 			}
-			if j.private != nil && j.private.isUnchanged(name) {
+			if j.private != nil && j.private.isUnchangedInput(name) {
 				// An unchanged input is not returned. It still counts as a match for a pattern without wildcards, because
 				// a program such as a formatter may have no need to rewrite it.
 				_, isLiteral := fileglob.LiteralPrefix(p.Glob)
@@ -324,6 +325,14 @@ func (j *serverJob) findResults(o *outcome) (files []File) {
 	}
 	o.HasFiles = len(files)+len(j.emptyDirs) > 0
 	return files
+}
+
+// isWithheld reports whether a match of Return is a file of the Setup that is not sent back.
+func (j *serverJob) isWithheld(name string) bool {
+	if j.private == nil || !j.private.isSetupFile(name) {
+		return false
+	}
+	return !j.ReturnsSetup || j.private.hasOriginalContent(name)
 }
 
 // withoutSentDirs returns dirs without the directories that the near end has sent. Such a directory may be empty here

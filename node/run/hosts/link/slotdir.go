@@ -1,7 +1,9 @@
 package link
 
 import (
+	"crypto/sha256"
 	"errors"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,6 +13,7 @@ import (
 	"workmanager/jobs/command"
 	"workmanager/jobs/disk"
 	"workmanager/node/internal/exec/slotdir"
+	"workmanager/node/run/fileglob"
 )
 
 // jobDir is the working directory of a job within its slot's area, a private directory tree. Its parents are private too,
@@ -29,7 +32,8 @@ type slotDir struct {
 	source string  // the directory with the originals of the setup files
 	files  []entry // the setup files
 
-	inputs map[string]disk.Stamp // the files of the current job
+	inputs map[string]disk.Stamp        // the files of the current job
+	sums   map[string][sha256.Size]byte // see hashInputs
 }
 
 func (d *slotDir) workDir() string { return filepath.Join(d.area, jobDir) }
@@ -110,7 +114,40 @@ func (d *slotDir) isUnchanged(name string) bool {
 	return was.Exists() && was == stampOf(filepath.Join(d.workDir(), name))
 }
 
-// isSetupFile reports whether a name belongs to a setup file, which is never returned.
+// hashInputs records the content of the inputs that match a pattern. A stamp would miss an edit that keeps a file's size
+// and mtime.
+func (d *slotDir) hashInputs(patterns []fileglob.Pattern) {
+	d.sums = map[string][sha256.Size]byte{}
+	for name := range d.inputs {
+		if slices.ContainsFunc(patterns, func(p fileglob.Pattern) bool { return p.Matches(name) }) {
+			d.sums[name] = sumOf(filepath.Join(d.workDir(), name))
+		}
+	}
+}
+
+// isUnchangedInput reports whether a file is one of hashInputs, and is as the job received it.
+func (d *slotDir) isUnchangedInput(name string) bool {
+	sum, ok := d.sums[name]
+	return ok && d.isUnchanged(name) && sum == sumOf(filepath.Join(d.workDir(), name))
+}
+
+// hasOriginalContent reports whether the copy of a setup file still has the content that was sent.
+func (d *slotDir) hasOriginalContent(name string) bool {
+	original := filepath.Join(d.source, storedName(name))
+	return d.IsIntact(name, original) || sumOf(original) == sumOf(filepath.Join(d.workDir(), name))
+}
+
+// sumOf returns the hash of as much of a file as can be read.
+func sumOf(path string) [sha256.Size]byte {
+	h := sha256.New()
+	if f, err := os.Open(path); err == nil {
+		defer f.Close()
+		_, _ = io.Copy(h, f) // findResults reports an unreadable file
+	}
+	return [sha256.Size]byte(h.Sum(nil))
+}
+
+// isSetupFile reports whether a name belongs to a setup file, which never replaces the near end's.
 func (d *slotDir) isSetupFile(name string) bool { return d.Stamp(name).Exists() }
 
 // changed lists the files that the current job has created or changed, except the caches of tools (command.IsCache).
