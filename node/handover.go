@@ -37,7 +37,7 @@ type handoverMark struct {
 // readHandoverMark returns the mark of a data directory. A damaged file counts as a new mark.
 func readHandoverMark(dataDir string) *handoverMark {
 	m := &handoverMark{path: filepath.Join(dataDir, handoverMarkFile)}
-	if abs, err := filepath.Abs(m.path); err == nil { // status tells an operator to delete it
+	if abs, err := filepath.Abs(m.path); err == nil { // status shows the path
 		m.path = abs
 	}
 
@@ -55,8 +55,8 @@ func (m *handoverMark) set() error {
 	return durable.WriteFile(m.path, []byte("0\n"))
 }
 
-// addWait counts d as waited. It writes in place, so that a deleted file stays deleted. An error ends no wait, and
-// prolongs none of this process.
+// addWait counts d as waited. It writes in place, so that a deleted file stays deleted. After an error, only a later
+// start lacks the time.
 func (m *handoverMark) addWait(d time.Duration) error {
 	m.waited += d
 	f, err := os.OpenFile(m.path, os.O_WRONLY, 0)

@@ -9,10 +9,10 @@ import (
 )
 
 // Early deletion spares the unread jobs: those that have failed, and results that no consumer has pulled. Their
-// retention restarts, as that of old open jobs does. The peer reads that change before it agrees to a higher floor.
+// retention restarts, as in Refresh. The peer reads that change before it agrees to a higher floor.
 
-// spareDivisor bounds each sort of spared jobs to a part of all jobs. Otherwise a node whose results nobody consumes
-// would fill its disk.
+// spareDivisor bounds each sort of spared jobs to a part of all jobs. Otherwise a node without a consumer would fill
+// its disk.
 const spareDivisor = 10
 
 const toSpareSQL = `
