@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"database/sql"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -122,9 +121,7 @@ func TestUpgrade_lastReleaseRetriesAJobWhoseInputOnlyItsPeerHasKept(t *testing.T
 	// The deadlines are local to each node, so they can be moved into the past.
 	for _, n := range p.nodes() {
 		n.leave()
-		db := jobstest.Must(sql.Open("sqlite", "file:"+filepath.Join(n.Dir, database)))
-		jobstest.Must(db.ExecContext(t.Context(), "UPDATE tasks SET due = 1 WHERE due IS NOT NULL"))
-		jobstest.Check(t, db.Close())
+		execute(t, n.Dir, "UPDATE tasks SET due = 1 WHERE due IS NOT NULL")
 		n.up()
 	}
 	p.awaitRedundant()
