@@ -118,6 +118,11 @@ def tag_of(context: Any) -> str | None:
     return properties.get("delivery_tag")
 
 
+def result_zone(backend: Any) -> Any:
+    """Return the zone of the time that Celery passes to a backend: the application's, but UTC in Celery 5.4."""
+    return backend._get_result_meta(None, states.REVOKED, None, None, format_date=False)["date_done"].tzinfo
+
+
 def revoke_in_memory(command: str, mailbox_state: Any, /, **arguments: Any) -> Any:
     """Run Celery's handler of revoke or terminate, without its write of REVOKED for each ID."""
     backend = _Overlay(mailbox_state.app.backend, mark_as_revoked=lambda *_, **__: None)

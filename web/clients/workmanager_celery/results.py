@@ -18,7 +18,7 @@ from celery import Celery, current_app, states
 from celery.backends.base import DisabledBackend
 from dateutil.parser import isoparse
 
-from . import clients
+from . import clients, internals
 
 log = logging.getLogger("workmanager.celery")
 
@@ -106,9 +106,9 @@ def _stored_at(backend: Any, meta: Mapping[str, Any]) -> datetime:
     if moment.tzinfo or hasattr(backend, "TaskModel"):  # without USE_TZ, Django stores the local time
         return moment.astimezone()
 
-    # SQLAlchemy gets the application's time. PostgreSQL converts it to its own zone, which is usually UTC.
+    # SQLAlchemy's column has no zone. Only PostgreSQL converts the time, to its own zone, which is usually UTC.
     is_unconverted = hasattr(backend, "task_cls") and not backend.url.startswith("postgres")
-    return moment.replace(tzinfo=backend.app.timezone if is_unconverted else timezone.utc)
+    return moment.replace(tzinfo=internals.result_zone(backend) if is_unconverted else timezone.utc)
 
 
 def _sending_app() -> Celery:

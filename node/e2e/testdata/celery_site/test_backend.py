@@ -28,7 +28,7 @@ client = workmanager.Client()
 if os.environ.get("SITE_ALWAYS_RETRY"):
     app.conf.result_backend_always_retry = True
 if os.environ.get("SITE_IS_IMPATIENT"):
-    outages._TIMEOUT = 0.5
+    app.conf.result_backend_max_retries = 1
 
 
 @sqlalchemy.event.listens_for(sqlalchemy.Engine, "do_connect")
