@@ -255,7 +255,7 @@ func TestSandbox_processFleetWithoutNamespacesFailsOnlyRegisteredPrograms(t *tes
 	var made keys.Made
 	jobstest.Check(t, json.Unmarshal([]byte(harness.Command(t, "init", "--out", keysDir, "--node", "a=127.0.0.1", "-o", "json").Out.String()), &made))
 	node := harness.Launch(t, "node", withoutNamespaces(harness.Binary, "node", "--listen", addr, "--gossip", "", "--keys", made.Folders["a"],
-		"--data-dir", filepath.Join(dir, "data"), "--workers", "0", "--fleet", "process", "--min-workers", "1", "--max-workers", "1")...)
+		"--data-dir", filepath.Join(dir, "data"), "--workers", "0", "--fleet", "process", "--min-workers", "2", "--max-workers", "2")...)
 	defer func() { // the node stops its worker
 		node.Signal(syscall.SIGTERM)
 		node.Wait(harness.UpTimeout)
@@ -280,14 +280,25 @@ func TestSandbox_processFleetWithoutNamespacesFailsOnlyRegisteredPrograms(t *tes
 		t.Errorf("got output %q and error %v, want a failure with the hint", &out, err)
 	}
 
+	// No worker is throttled or replaced for these failures, which would leave jobs queued.
+	var backlog []jobs.ID
+	for range 60 {
+		backlog = append(backlog, jobstest.Must(alice.Submit(t.Context(), client.Task{Kind: "shell", Retries: 1})).ID)
+	}
+	for _, id := range backlog {
+		s.awaitState(harness.UpTimeout, id, jobs.StateFailed)
+	}
+
 	chain, _, err := alice.Enqueue(t.Context(), client.Bytes([]byte("x")), 1000, client.EnqueueOptions{})
 	jobstest.Check(t, err)
 	s.awaitState(harness.UpTimeout, chain, jobs.StateCompleted)
 
 	operator := &client.Client{URLs: alice.URLs, CAFile: alice.CAFile, Token: made.Tokens["operator"]}
 	defer operator.Close()
-	if fleet := jobstest.Must(operator.Fleet(t.Context())); len(fleet.Instances) != 1 || !strings.HasSuffix(fleet.Instances[0].ID, "-1") {
-		t.Errorf("got the instances %+v, want only the first that was launched", fleet.Instances)
+	for _, instance := range jobstest.Must(operator.Fleet(t.Context())).Instances {
+		if !strings.HasSuffix(instance.ID, "-1") && !strings.HasSuffix(instance.ID, "-2") { // the number of the launch
+			t.Errorf("got the worker %s, want only the first two", instance.ID)
+		}
 	}
 
 	for _, args := range [][]string{{"status", "--check"}, {"doctor"}} {
