@@ -110,7 +110,8 @@ func TestDeploy_package(t *testing.T) {
 				t.Errorf("the enabled units and the settings are %q, want only WORKMANAGER_KEYS", got)
 			}
 		}
-		prints(t, `. `+settings+`; ! WORKMANAGER_KEYS=$PWD/root$WORKMANAGER_KEYS deb/usr/bin/workmanager node --check 2>&1`, "root/etc/workmanager/keys")
+		const start = `timeout 60 deb/usr/bin/workmanager node --data-dir data --listen 127.0.0.1:0 --gossip '' 2>&1`
+		prints(t, `. `+settings+`; ! WORKMANAGER_KEYS=root$WORKMANAGER_KEYS `+start, "root/etc/workmanager/keys: no such directory")
 
 		for _, page := range []string{"install.md", "pair.md"} {
 			_, enable, _ := strings.Cut(harness.ReadText(t, "../../web/docs/"+page), "systemctl enable --now ")
