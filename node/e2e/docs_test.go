@@ -251,7 +251,7 @@ func TestDocs_commands(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, true, "unshare", "ip", "bash", "curl", "jq")
-	if out, err := exec.CommandContext(t.Context(), "unshare", "-n", "-p", "--fork", "true").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "unshare", "-n", "-p", "--mount-proc", "--fork", "true").CombinedOutput(); err != nil {
 		t.Skipf("unsupported: no network of its own can be had: %v: %s", err, out)
 	}
 	readme := harness.ReadText(t, "../../README.md")
@@ -288,7 +288,7 @@ func TestDocs_commands(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			p := harness.Launch(t, page, "unshare", "-n", "-p", "--fork", "--kill-child=KILL", "bash", "-c",
+			p := harness.Launch(t, page, "unshare", "-n", "-p", "--mount-proc", "--fork", "--kill-child=KILL", "bash", "-c",
 				"ip link set lo up; ip addr add 10.0.0.1/32 dev lo; ip addr add 10.0.0.2/32 dev lo; cd "+shellWord(dir)+"; PATH="+shellWord(dir)+":$PATH exec bash page.sh")
 			select {
 			case <-p.Exited:
