@@ -110,7 +110,7 @@ func (m *jobDecoder) beginProgram() error {
 	return nil
 }
 
-// addFromQuery sets those of the named options that the query has and the body lacks, as if they were members.
+// addFromQuery sets each named option that the query has and the body lacks, as if it were a member.
 func (m *jobDecoder) addFromQuery(query string, names []string) {
 	for _, name := range names {
 		if text, isGiven := queryLast(query, name); isGiven && !m.found[name] {

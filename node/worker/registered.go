@@ -80,7 +80,7 @@ func (r Registered) Run(ctx, leasing context.Context, runHashJobs func(hashworke
 }
 
 // checkSandbox reports whether w should lease program jobs. Without a sandbox, a worker that a person has started
-// returns an error. One of a fleet goes on, since its node would launch it again.
+// returns an error. A fleet's worker continues, since its node would launch it again.
 func (r Registered) checkSandbox(ctx context.Context, w *programWorker) (takesPrograms bool, _ error) {
 	log := r.Config.Log
 	err := command.CheckSandbox(ctx)

@@ -174,7 +174,7 @@ func (c *Client) Pause(ctx context.Context, kind, reason string) (api.PauseList,
 	return postJSON[api.PauseList](ctx, c, "/v1/queue", api.QueueOrder{Pause: new(true), Kind: kind, Reason: reason})
 }
 
-// Resume ends the pause of the given kind, or that of the whole queue if kind is empty. It returns the pauses that
+// Resume ends the pause of the given kind, or the whole queue's pause if kind is empty. It returns the pauses that
 // remain. See Pause.
 func (c *Client) Resume(ctx context.Context, kind string) (api.PauseList, error) {
 	return postJSON[api.PauseList](ctx, c, "/v1/queue", api.QueueOrder{Pause: new(false), Kind: kind})
