@@ -207,6 +207,10 @@ func (s *browseServer) bulkAction(ctx context.Context, body actionBody) (a api.A
 		return a, errMissing("body", "expect", "the filter is empty, so this would purge all jobs; to confirm, give their number, which dry_run returns")
 	}
 
+	if req.Filter != nil && req.State != "" {
+		return a, jobs.Invalid("body", "state", "value_error.extra", "is allowed only with ids; give the state in the filter")
+	}
+
 	ids := make([]jobs.ID, len(req.IDs))
 	for i, id := range req.IDs {
 		if ids[i], err = jobs.ParseID(id); err != nil {

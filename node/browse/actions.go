@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -34,6 +35,7 @@ type action struct {
 	owner       string
 	commitTime  time.Duration // of the last commit; only applyPage uses it
 	lastChanged jobs.ID       // zero until a job is changed
+	state       string        // api.ActionRequest.State
 
 	// Only for a reschedule: from selects the jobs by their reason for waiting, and runAt is their new start time.
 	from  jobs.Waiting
@@ -155,7 +157,7 @@ func (b *Browser) checkBehind(ctx context.Context, a *action, ids []jobs.ID, q j
 }
 
 func newAction(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (a *action, err error) {
-	a = &action{Action: api.Action{Do: req.Do, Jobs: int64(len(ids))}, owner: jobs.OwnerOf(ctx)}
+	a = &action{Action: api.Action{Do: req.Do, Jobs: int64(len(ids))}, owner: jobs.OwnerOf(ctx), state: req.State}
 	if req.Filter != nil && len(req.Filter.Names()) > 0 {
 		a.Filters = new(req.Filter.Names())
 	}
@@ -318,7 +320,12 @@ func (b *Browser) applyOrHalve(ctx context.Context, a *action, ids []jobs.ID) er
 		return disk.Full
 	}
 
-	err := b.applyCommit(ctx, a, ids)
+	ids, err := b.skipOtherStates(ctx, a, ids)
+	if err != nil {
+		return err
+	}
+
+	err = b.applyCommit(ctx, a, ids)
 	if jobs.CodeOf(err) != jobs.CodeDiskFull || len(ids) < 2 || !a.endsJobs() {
 		return err
 	}
@@ -328,6 +335,38 @@ func (b *Browser) applyOrHalve(ctx context.Context, a *action, ids []jobs.ID) er
 		return err
 	}
 	return b.applyOrHalve(ctx, a, ids[half:])
+}
+
+// skipOtherStates skips the jobs that are not in the action's state, and returns the others.
+func (b *Browser) skipOtherStates(ctx context.Context, a *action, ids []jobs.ID) ([]jobs.ID, error) {
+	if a.state == "" {
+		return ids, nil
+	}
+	views, err := b.existingJobs(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var kept []jobs.ID
+	for i := range views {
+		if err := a.checkState(&views[i]); err != nil {
+			a.skip(err)
+			continue
+		}
+		kept = append(kept, views[i].ID)
+	}
+	return kept, nil
+}
+
+// checkState returns an error if the action names a state, and the job has another.
+func (a *action) checkState(v *jobs.View) error {
+	isWaiting := v.State() == jobs.StateQueued && v.Task != nil && string(v.Task.Waiting()) == a.state
+	if a.state == "" || a.state == string(v.State()) || isWaiting {
+		return nil
+	}
+	return fmt.Errorf("job %s is no longer %s", v.ID, a.state)
 }
 
 func (b *Browser) applyCommit(ctx context.Context, a *action, ids []jobs.ID) (err error) {

@@ -196,3 +196,27 @@ func TestRuns_estimatesTimeLeftFromRecentDurations(t *testing.T) {
 		t.Errorf("%v s left, want 13: three queued jobs and a quarter of a leased job of 4 s each", got)
 	}
 }
+
+func TestAct_onIDsSkipsJobsInAnotherState(t *testing.T) {
+	for state, want := range map[string]int64{"": 4, "queued": 3, "retrying": 1, "leased": 1, "failed": 0} {
+		f := newFixture(t)
+		var ids []jobs.ID
+		for range 4 {
+			ids = append(ids, f.submit(1, 1))
+		}
+		query := jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}
+		failing := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, query))
+		jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, query))
+		jobstest.Must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{{Ticket: failing.Ticket, Error: "busy"}}))
+
+		plan := jobstest.Must(f.Act(f.alice, api.ActionRequest{Do: api.DoCancel, State: state, DryRun: true}, ids, jobs.ListQuery{}))
+		a := jobstest.Must(f.Act(f.alice, api.ActionRequest{Do: api.DoCancel, State: state}, ids, jobs.ListQuery{}))
+		f.running.Wait()
+		a = jobstest.Must(f.Action(f.alice, a.ID))
+
+		cancelled := jobstest.Must(f.Totals(f.alice, jobs.Filter{})).Cancelled
+		if *plan.WouldChange != want || cancelled != want || a.Skipped != 4-want {
+			t.Errorf("state %q: %d planned, %d cancelled, %d skipped; want %d of 4", state, *plan.WouldChange, cancelled, a.Skipped, want)
+		}
+	}
+}

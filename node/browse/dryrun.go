@@ -103,6 +103,8 @@ func (b *Browser) countChangesByID(ctx context.Context, a *action, ids []jobs.ID
 	if err != nil {
 		return 0, err
 	}
+
+	views = slices.DeleteFunc(views, func(v jobs.View) bool { return a.checkState(&v) != nil })
 	if a.Do == api.DoReschedule {
 		views = slices.DeleteFunc(views, func(v jobs.View) bool {
 			return v.Task == nil || store.CheckReschedule(&v.Job, v.Task, time.Until(a.runAt)) != nil

@@ -187,6 +187,9 @@ type ActionRequest struct {
 	Expect *int64     `json:"expect,omitempty"`  // reject the action if more than this many jobs match
 	DryRun bool       `json:"dry_run,omitempty"` // only count the jobs that match, and those that would change
 
+	// State, with IDs, skips the jobs that are not in this state. It has the values of JobFilter.State.
+	State string `json:"state,omitempty" validate:"omitempty,oneof=queued leased completed failed cancelled retrying snoozed scheduled held"`
+
 	// Delay, a duration such as "10m", or RunAt, an RFC 3339 time, is the new start for DoReschedule. The default is now.
 	Delay string `json:"delay,omitempty"`
 	RunAt string `json:"run_at,omitempty"`
