@@ -122,6 +122,10 @@ func kindOf(program string) string {
 		}
 		return '-'
 	}, program[strings.LastIndexByte(program, '/')+1:])
+
+	if kind == jobs.ChainKind { // a node reserves it for hash jobs
+		return kind + "-program"
+	}
 	return kind[:min(len(kind), jobs.MaxKindBytes)]
 }
 

@@ -47,8 +47,16 @@ func (c *Catalog) LimitSettings(ctx context.Context) ([]jobs.KindLimit, error) {
 	return c.registry.LimitSettings(ctx)
 }
 
-// Allows returns an error if a job conflicts with the registered programs. See web.Registry.
+// Allows returns an error if a new job has a reserved kind, or conflicts with the registered programs. See web.Registry.
 func (c *Catalog) Allows(ctx context.Context, o *jobs.Order) error {
+	if o.Action.Kind == jobs.ChainKind {
+		return jobs.Invalid("body", "kind", "value_error.const", "%s stands for hash jobs in filters and pauses; choose another kind", jobs.ChainKind)
+	}
+	return c.allowsStored(ctx, o)
+}
+
+// allowsStored is Allows for the job of a stored schedule, which may have the kind jobs.ChainKind up to 0.17.0.
+func (c *Catalog) allowsStored(ctx context.Context, o *jobs.Order) error {
 	if jobs.Reserved(o.Action.Kind) {
 		return jobs.Errorf(jobs.CodeForbidden, "the kind %s is reserved: choose another", o.Action.Kind)
 	}

@@ -262,7 +262,7 @@ func (c *Cron) prepareJob(ctx context.Context, o *jobs.Order, input []byte) (err
 			return err
 		}
 	}
-	return c.catalog.Allows(ctx, o)
+	return c.catalog.allowsStored(ctx, o)
 }
 
 // finish records the outcome of a submission. A failure is logged once, shown in the status, and retried.
