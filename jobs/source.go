@@ -11,6 +11,8 @@ type Source struct {
 	Slot   int    `json:"slot,omitempty"`
 	Output Extent `json:"output,omitzero"`
 	Log    Extent `json:"log,omitzero"`
+	// IsReplaced is set if the job had failed, and is cancelled because the run went on with a corrected input.
+	IsReplaced bool `json:"replaced,omitempty"`
 }
 
 // Extent locates bytes in a segment of a journal.

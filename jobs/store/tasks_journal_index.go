@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"slices"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/store/internal/sqlrows"
@@ -282,6 +283,38 @@ const (
 func (s *TaskTable) OpenJobsOf(ctx context.Context, run, segment string) ([]jobs.ID, error) {
 	ids, err := sqlrows.Collect(ctx, s.query, segmentJobsSQL, scanID, run, segment, int64(jobs.Open))
 	return ids, s.readError("list the open jobs of a run", err)
+}
+
+// replacedFailuresSQL finds the failed jobs of the run ?1 outside the segment ?2 that ended before ?3, or
+// whose name a newer job in that segment has.
+const replacedFailuresSQL = `
+SELECT j.id FROM tasks AS t INDEXED BY tasks_listed CROSS JOIN jobs AS j ON j.n = t.n
+WHERE t.tally IN (SELECT id FROM tallies WHERE owner = '' AND run = ?1 AND rank = 1 /* failed */)
+  AND t.info ->> '$.source.segment' != ?2
+  AND (j.done_at < ?3 OR EXISTS (
+    SELECT 1 FROM tasks AS newer INDEXED BY tasks_named
+    WHERE newer.tally IN (SELECT id FROM tallies WHERE owner = '' AND run = ?1)
+      AND newer.name <> '' AND newer.name = t.name AND newer.name = t.name COLLATE BINARY
+      AND newer.created_at > t.created_at AND newer.info ->> '$.source.segment' = ?2))`
+
+// ReplacedFailuresOf returns the failed jobs in a run's other segments whose inputs a segment has run again as new
+// jobs. It also returns those that failed before the given time, unless that is zero.
+func (s *TaskTable) ReplacedFailuresOf(ctx context.Context, run, segment string, before time.Time) ([]jobs.ID, error) {
+	ids, err := sqlrows.Collect(ctx, s.query, replacedFailuresSQL, scanID, run, segment, micros(before))
+	return ids, s.readError("list the replaced jobs of a run", err)
+}
+
+const replacedJobsSQL = `
+SELECT count(*) FROM tasks AS t INDEXED BY tasks_listed
+WHERE t.tally IN (SELECT id FROM tallies WHERE owner = '' AND run = ? AND rank = 2 /* cancelled */) AND t.info ->> '$.source.replaced'`
+
+// CountReplaced returns how many cancelled jobs of a run have jobs.Source.IsReplaced.
+func (s *TaskTable) CountReplaced(ctx context.Context, run string) (n int64, err error) {
+	if s.opt.Journals == nil { // only local runs have such jobs
+		return 0, nil
+	}
+	err = s.read.QueryRowContext(ctx, replacedJobsSQL, run).Scan(&n)
+	return n, s.readError("count the replaced jobs of a run", err)
 }
 
 // DeleteJobsOf erases the jobs of a run that belong to a segment. See inSegment. The next UpdateIndex

@@ -160,6 +160,14 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 	}
 
 	for _, g := range runs[:min(len(runs), limit)] {
+		if g.Cancelled > 0 { // a corrected input counts once
+			replaced, err := b.Store.TaskTable.CountReplaced(ctx, g.Key)
+			if err != nil {
+				return l, err
+			}
+			g.Cancelled = max(g.Cancelled-replaced, 0)
+		}
+
 		r := api.Run{Run: g.Key, Name: g.Key, Owner: g.Owner, Kinds: g.Kinds, Totals: api.Totals(g.Totals), OutputBytes: g.Bytes, StartedAt: g.BeganAt}
 		if at := strings.LastIndexByte(g.Key, '~'); at > 0 {
 			r.Name = g.Key[:at]

@@ -94,12 +94,13 @@ func (j *Journal) Finish(opts FinishOptions) (isRetired bool, err error) {
 		return false, err
 	}
 	v.forgetFinishedJobs()
+	finished := Event{Type: EventFinished, ResumedAll: v.hasResumedAll()}
 	if v.hasLivePeer() || j.hasOtherJobs(opts) {
 		if err := j.forget(v.takenJobs()); err != nil {
 			return false, err
 		}
 	}
-	markErr := w.AppendEvent(Event{Type: EventFinished}) // reported later: a full disk must not prevent retiring the run
+	markErr := w.AppendEvent(finished) // reported later: a full disk must not prevent retiring the run
 
 	// Remove the file "live" before looking at the peers. Of two invocations that finish together, at least one then sees
 	// that the other has ended, and can retire the run.
@@ -147,6 +148,20 @@ func (v *view) takenJobs() (own []Hash) {
 		}
 	}
 	return own
+}
+
+// hasResumedAll reports whether this invocation has taken over completed jobs, and left none to another.
+func (v *view) hasResumedAll() (hasResumed bool) {
+	for _, at := range v.latest.all {
+		if v.stateAt(at) != Done {
+			continue
+		}
+		if !at.isTaken {
+			return false
+		}
+		hasResumed = true
+	}
+	return hasResumed && !v.hasLivePeer()
 }
 
 // hasOtherJobs reports whether a job of another invocation keeps the run unfinished. j.mu is held.

@@ -195,6 +195,10 @@ type Event struct {
 	Progress Progress  `json:"progress,omitzero"`
 	Files    []string  `json:"files,omitempty"` // keys of Invocation.Programs
 	Time     int64     `json:"time,omitempty"`  // of EventFailed, in Unix nanoseconds
+
+	// ResumedAll, in EventFinished, is set if the invocation had every input that earlier ones had completed. The failed
+	// inputs that it lacked were then corrected or removed.
+	ResumedAll bool `json:"resumed_all,omitempty"`
 }
 
 // Progress has the totals of an invocation. They include the jobs that earlier invocations did.

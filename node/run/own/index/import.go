@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"workmanager/jobs/store"
 	"workmanager/node/run/journal"
@@ -147,6 +148,7 @@ func (s *segment) visit(e journal.Entry, b *batch) error {
 		s.Progress = e.Event.Progress
 	case e.Event.Type == journal.EventFinished || e.Event.Type == journal.EventCancelled:
 		s.HasEnded = true
+		s.ResumedAll = e.Event.ResumedAll
 	}
 	return nil
 }
@@ -187,10 +189,35 @@ func (x *Index) enterPhase(ctx context.Context, s *segment, reached phase) error
 			return requeue(j)
 		}})
 	}
+	if err == nil {
+		err = x.cancelReplacedFailures(ctx, s)
+	}
 	if err == nil && s.HasPurges {
 		_, err = x.purgeSegment(s, nil)
 	}
 	return err
+}
+
+// cancelReplacedFailures cancels the failed jobs of earlier invocations whose inputs were corrected before s. No
+// command would retry them. They stay in the index, so that a purge finds them.
+func (x *Index) cancelReplacedFailures(ctx context.Context, s *segment) error {
+	var before time.Time
+	if s.ResumedAll {
+		before = s.Invocation.Time
+	}
+	ids, err := x.cfg.Store.TaskTable.ReplacedFailuresOf(ctx, s.Run, s.Name, before)
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+
+	return x.cfg.Store.TaskTable.UpdateIndex(ctx, store.IndexUpdate{IDs: ids, Apply: func(_ int, j *store.IndexedJob) bool {
+		failedAt := j.Job.DoneAt
+		reopen(j)
+		source := *j.Task.Source
+		source.IsReplaced = true
+		j.Task.Source = &source
+		return cancel(j, failedAt)
+	}})
 }
 
 // deleteMissingSegments deletes the jobs of the segments that have disappeared.

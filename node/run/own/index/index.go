@@ -94,6 +94,8 @@ type cursor struct {
 	IsImported bool   `json:"imported,omitempty"` // converted from a run of an earlier release; see package legacy
 	// HasEnded is set if the invocation has finished or was cancelled.
 	HasEnded bool `json:"ended,omitempty"`
+	// ResumedAll is as in journal.Event.
+	ResumedAll bool `json:"resumed_all,omitempty"`
 	// HasPurges is set if jobs were purged while the invocation was live.
 	HasPurges bool             `json:"purges,omitempty"`
 	Progress  journal.Progress `json:"progress,omitzero"`
