@@ -288,7 +288,7 @@ func TestDashboard_is_small(t *testing.T) {
 	sum := 0
 	for _, name := range assetNames(t) {
 		switch path.Base(name) {
-		case "docs.html", "docs.js", "docs.css", "login.html", "login.js", "LICENSES.txt", "SHA256SUMS":
+		case "docs.html", "docs.js", "docs.css", "login.html", "login.js", "theme.js", "LICENSES.txt", "SHA256SUMS":
 			continue // other pages
 		}
 		sum += len(readFile(t, "assets/"+name))

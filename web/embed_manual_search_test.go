@@ -3,6 +3,7 @@ package web_test
 import (
 	"html"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"regexp"
 	"slices"
@@ -184,7 +185,7 @@ func TestSearch(t *testing.T) {
 	t.Run("the query stays text", func(t *testing.T) {
 		for _, query := range []string{`"><script>alert(1)</script> job`, "%s%d", `(\`, "", " -- ", "xyzzy", "Größe", strings.Repeat("x", 200)} {
 			page, _ := searchManual(t, h, query)
-			if !strings.Contains(page, `value="`+html.EscapeString(query)+`"`) || strings.Contains(page, "<script") {
+			if !strings.Contains(page, `value="`+html.EscapeString(query)+`"`) || strings.Contains(page, "<script>") {
 				t.Errorf("%q is not shown as text", query)
 			}
 		}
@@ -207,4 +208,24 @@ func TestSearch(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRefusal_isAPageOnlyForABrowserOnAPage(t *testing.T) {
+	h := pageServer(t, fixedStatus{})
+	for _, c := range []struct{ path, accept, want string }{
+		{"/docs/search?q=" + strings.Repeat("x", 201), "text/html,*/*", "the limit is 200"},
+		{"/docs/a/%3Cb%3E", "text/html", `href="./../../assets/style.css"`},
+		{"/docs/%3Cb%3E", "text/html", "■ &lt;b&gt;: no such page"},
+		{"/docs/nosuch", "*/*", `"status":404`},
+		{"/v1/nosuch", "text/html", `"status":404`},
+	} {
+		r, w := httptest.NewRequest("GET", c.path, nil), httptest.NewRecorder()
+		r.Header.Set("Accept", c.accept)
+		h.ServeHTTP(w, r)
+
+		isPage := strings.HasPrefix(w.Header().Get("Content-Type"), "text/html")
+		if w.Code < 400 || !strings.Contains(w.Body.String(), c.want) || isPage == strings.Contains(c.want, "status") {
+			t.Errorf("GET %.30s for %s: got %d, %s: %s; want a refusal with %q", c.path, c.accept, w.Code, w.Header().Get("Content-Type"), w.Body, c.want)
+		}
+	}
 }

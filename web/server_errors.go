@@ -21,6 +21,7 @@ import (
 	"workmanager/web/admission"
 	"workmanager/web/api"
 	"workmanager/web/auth"
+	"workmanager/web/pages"
 	"workmanager/web/upload"
 )
 
@@ -140,6 +141,10 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if err != nil {
 		panic("web: a problem cannot be encoded: " + err.Error())
 	}
+	if pages.WantsPage(r) {
+		b = pages.Refusal(h, r, p.Status, p.Detail)
+	}
+
 	h.Set("Content-Length", strconv.Itoa(len(b)))
 	limitDrainTime(w, r)
 	w.WriteHeader(p.Status)

@@ -7,6 +7,7 @@
 //	manual.go      renders the manual from Markdown: layout and anchors
 //	navigation.go  derives the manual's navigation from docs/index.md
 //	search.go      ranks the sections of the manual; search_index.go has their terms, and search_query.go parses a query
+//	refusal.go     the page for a refused login or search
 //	report.go      the HTML file of "workmanager run --report"; report.html is its template
 //
 // The content is in the parent directory: web/assets has the dashboard, web/docs the manual and

@@ -29,6 +29,7 @@ const manualLayout = `<!doctype html>
 <link rel="icon" href="../assets/favicon.svg" type="image/svg+xml">
 <link rel="stylesheet" href="../assets/style.css">
 <link rel="stylesheet" href="../assets/docs.css">
+<script src="../assets/theme.js"></script>
 </head>
 <body>
 <a class="skip" href="#page">Skip to the content</a>
