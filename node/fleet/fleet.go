@@ -78,6 +78,7 @@ type Manager struct {
 	// Used by syncLoop alone.
 	receivedAt time.Time // arrival time of the last state seen from the peer's scheduler
 	saved      []byte    // the state last written to fleetFile
+	listed     []string  // the instances at the last call of forgetEndedWorkers
 	warned     bool      // the warning that the peer has no fleet was logged
 }
 
@@ -209,6 +210,7 @@ func (m *Manager) syncLoop(ctx context.Context, s *ec2.Scheduler) error {
 	defer tick.Stop()
 	for {
 		m.syncPeer(ctx, s)
+		m.forgetEndedWorkers(ctx, s)
 		if c, ok := m.Cloud.(*processCloud); ok {
 			c.rotateLog()
 		}
@@ -239,6 +241,28 @@ func (m *Manager) syncPeer(ctx context.Context, s *ec2.Scheduler) {
 		}
 	}
 	m.save(s)
+}
+
+// forgetEndedWorkers removes the workers of ended instances from the counts and estimates of program jobs.
+func (m *Manager) forgetEndedWorkers(ctx context.Context, s *ec2.Scheduler) {
+	demand, err := m.Backlog.Demand(ctx)
+	if err != nil || m.Tasks == nil {
+		return
+	}
+
+	var listed []string
+	isAlive := map[string]bool{}
+	for _, machine := range s.Fleet(m.Now(), demand.Workers...).Machines {
+		listed = append(listed, machine.ID)
+		isAlive[machine.ID] = machine.Phase != "ending" && machine.Phase != "stopped"
+	}
+
+	for _, id := range m.listed {
+		if !isAlive[id] {
+			m.Tasks.Forget(id)
+		}
+	}
+	m.listed = listed
 }
 
 func (m *Manager) save(s *ec2.Scheduler) {

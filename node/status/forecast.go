@@ -101,6 +101,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 		f.State = api.ForecastStalled
 		if s.Workers == 0 {
 			f.Text, f.Reason = queued+", and no "+worker+" is connected", noWorkerReason(s)
+			f.LaunchesPaused = s.Fleet.Paused != ""
 		} else {
 			f.Text = fmt.Sprintf("%s, and no progress for %s", queued, formatAge(o.local.Idle))
 			f.Reason = jobs.Plural(s.Workers, "core") + " connected. " + stalledReason(s)

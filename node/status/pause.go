@@ -29,7 +29,7 @@ func (r *Reader) addPauses(ctx context.Context, st *api.Status) error {
 	for _, f := range []*api.Forecast{&st.Forecast, &st.Plain} {
 		if p != nil && f.State != api.ForecastSplit { // an unreachable peer takes precedence
 			f.State, f.Text, f.LeftSeconds, f.DoneAt = api.ForecastStalled, "Paused"+pauseDetails(p), 0, nil
-			f.Paused = true
+			f.Paused, f.LaunchesPaused = true, false
 			f.Reason = "Running jobs continue and new jobs are accepted. Resume with '" + resumeCommand(p) + "'."
 		}
 	}

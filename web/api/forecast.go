@@ -22,6 +22,8 @@ type Forecast struct {
 	Reason string `json:"reason"` // the explanation, in full sentences
 	// Paused reports that the jobs are stalled because all of them are paused. It is false before 0.16.0.
 	Paused bool `json:"paused,omitempty"`
+	// LaunchesPaused reports that the jobs are stalled because the fleet, which would run them, launches no worker.
+	LaunchesPaused bool `json:"launches_paused,omitempty"`
 
 	LeftSeconds float64    `json:"left_seconds,omitempty"` // time until the queue is empty, if known
 	DoneAt      *time.Time `json:"done_at,omitempty"`      // when the queue will be empty, if known
