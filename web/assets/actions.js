@@ -21,6 +21,25 @@ export function notify(text, level = "good") {
 
 export const notifyError = (e) => notify(e.message, "bad");
 
+let requests = 0;
+
+/**
+ * Begins something that the user has asked for, and removes the notice of the previous. The returned function reports
+ * whether a response may still be shown: the user has neither asked for anything else, nor gone to another URL.
+ */
+export function beginRequest() {
+  const own = ++requests, at = location.hash;
+  notify("");
+  return () => own === requests && at === location.hash;
+}
+
+/** Returns the click handler of a button that acts without a question. It ignores the second click of a double click. */
+export const onFirstClick = (act) => (e) => {
+  if (e.detail > 1) return;
+  beginRequest();
+  act().catch(notifyError);
+};
+
 export function Dialogs() {
   return html`<${Ask} ask=${question} close=${() => showDialog(null)} />
     <div id="notice" role="status">${notice && html`<p class=${"bulk " + notice.level}>${plain(notice.text)}
@@ -29,7 +48,7 @@ export function Dialogs() {
 
 const post = (body) => call("POST", "v1/jobs/actions", body);
 
-/** Starts an action on target, which is {ids} or {filter}. The node refuses if more than expect jobs match. */
+/** Starts an action on target, which is {ids, state} or {filter}. The node refuses if more than expect jobs match. */
 async function startAction(action, target, expect) {
   showProgress(await post({ do: action, ...target, expect }).finally(refresh)).catch(notifyError);
 }
@@ -48,7 +67,7 @@ async function showProgress(a) {
 /** Reports whether a worker could execute the failed jobs of a run, a group or a job after a retry. */
 export const canRetry = (failed) => !failed.local_only && !isPrivate();
 
-export const retryJob = (id) => startAction("retry", { ids: [id] }).catch(notifyError);
+export const retryJob = (id) => startAction("retry", { ids: [id] });
 
 /** Returns a sentence that names the owners of the target's jobs, or "". known is a sample of the jobs. */
 async function describeOwners(action, target, known) {
@@ -62,61 +81,52 @@ async function describeOwners(action, target, known) {
 }
 
 /** Returns the question before an action, given the response to its dry run. */
-function questionFor(action, plan) {
-  const unchanged = plan.jobs - plan.would_change;
-  const skipped = unchanged > 0 ? ` ${count(unchanged)} of the ${count(plan.jobs)} selected jobs will be skipped.` : "";
+function questionFor(action, target, plan) {
+  const jobs = plural(plan.would_change + (plan.unsubmitted ?? 0), "job");
   const final = (plan.runs ? ` This ends ${plural(plan.runs, "active run")}.` : "") + " This cannot be undone.";
   switch (action) {
     case "retry":
-      return { yes: "Retry " + plural(plan.would_change, "job"), text: "Each job is queued again with the same ID." + skipped, look: "primary" };
+      return { yes: "Retry " + jobs, text: "Each job is queued again with the same ID.", look: "primary" };
     case "reschedule":
-      return { yes: `Run ${plural(plan.would_change, "job")} now`, text: "Each job becomes due at once." + skipped, look: "primary" };
+      return { yes: `Run ${jobs} now`, text: "Each job becomes due at once.", look: "primary" };
     case "purge":
-      return { yes: "Purge " + plural(plan.jobs, "job"), text: `Inputs and outputs are erased${state.status?.peer.session === "none" ? "" : " on both nodes"}.` + final };
+      return { yes: "Purge " + jobs, text: `Inputs and outputs are erased${state.status?.peer.session === "none" ? "" : " on both nodes"}.` + final };
   }
-  return { yes: "Cancel " + plural(plan.jobs + (plan.unsubmitted ?? 0), "job"), text: "Running programs are stopped." + final };
+  const mayRun = (target.state ?? target.filter?.state ?? "leased") === "leased";
+  return { yes: "Cancel " + jobs, text: (mayRun ? "Running programs are stopped." : "Jobs that have started are skipped.") + final };
+}
+
+/** Lists all conditions by which a target selects its jobs. */
+function describeTarget(target) {
+  if (target.ids) return describeFilter({ state: target.state });
+  return describeFilter(target.filter) || "No filter is set.";
 }
 
 /** Does a dry run, and asks before the action with the number of jobs and their owners. known is a sample of the jobs. */
 export async function confirmAction(action, target, known = [], then) {
+  const isLatest = beginRequest();
   try {
     const plan = await post({ do: action, ...target, dry_run: true });
+    const owners = await describeOwners(action, target, known);
+    if (!isLatest()) return;
+
     const refusal = checkConfirmed(target.filter ?? {}, plan);
     if (refusal) throw new Error(refusal);
-    plan.would_change ??= plan.jobs; // an earlier release does not count the changes
-    const requeues = action === "retry" || action === "reschedule";
-    if (requeues && plan.would_change === 0) {
+    if (plan.would_change === 0 && !plan.runs) {
       notify(`Nothing to do: 0 of ${plural(plan.jobs, "job")} would change.`, "warn");
+      then?.();
       refresh();
       return;
     }
-    const ask = questionFor(action, plan);
-    const lines = [describeFilter(target.filter ?? {}), await describeOwners(action, target, known), ask.text];
-    const run = () => startAction(action, target, plan.jobs).then(then);
-    showDialog({ ...ask, title: ask.yes + "?", text: lines.filter(Boolean).join("\n"), run });
-  } catch (e) {
-    notifyError(e);
-  }
-}
 
-/** Asks before making some jobs due. It sends a request for each job, since the bulk action takes only a filter. */
-export function confirmRunNow(ids, then) {
-  const run = async () => {
-    const progress = { do: "reschedule", changed: 0, skipped: 0, ended: true };
-    for (const id of ids) {
-      try {
-        await call("POST", `v1/jobs/${id}/reschedule`);
-        progress.changed++;
-      } catch (e) {
-        progress.skipped++;
-        progress.why ??= e.message;
-      }
-    }
-    await showProgress(progress);
-    then();
-  };
-  const ask = questionFor("reschedule", { jobs: ids.length, would_change: ids.length });
-  showDialog({ ...ask, title: ask.yes + "?", run });
+    const ask = questionFor(action, target, plan);
+    const unchanged = plan.jobs - plan.would_change;
+    const skipped = unchanged > 0 && `${count(unchanged)} of the ${count(plan.jobs)} selected jobs will be skipped.`;
+    const run = () => startAction(action, target, plan.jobs).then(then);
+    showDialog({ ...ask, title: ask.yes + "?", text: [describeTarget(target), owners, ask.text, skipped].filter(Boolean).join("\n"), run });
+  } catch (e) {
+    if (isLatest()) notifyError(e);
+  }
 }
 
 export const pauseOf = (kind) => state.status?.pauses?.find((p) => p.kind === kind);

@@ -3,7 +3,7 @@ import { html, render, useEffect, useMemo, useState } from "./lib/preact-htm.js"
 import { age, clock, shortID } from "./format.js";
 import { call, connect, dataAge, idPattern, keep, load, oldAfter, onChange, state, turnTo } from "./store.js";
 import { jobsURL } from "./data.js";
-import { Dialogs, notify, showDialog } from "./actions.js";
+import { beginRequest, Dialogs, notify, showDialog } from "./actions.js";
 import { JobPage } from "./jobs.js";
 import { KindPage } from "./kind.js";
 import { Kinds } from "./kinds.js";
@@ -50,11 +50,14 @@ function Search() {
     e.preventDefault();
     const q = e.target.search.value.trim();
     e.target.reset();
+    const isLatest = beginRequest();
     let notice;
     const [id] = await findIDs(q.toLowerCase()).catch((error) => {
       notice = error.message;
       return [];
     });
+    if (!isLatest()) return;
+
     location.hash = id ? "#/job/" + id : jobsURL({ q });
     if (!notice) return;
     route(); // first, because a new page clears the notice

@@ -5,6 +5,21 @@ import { call } from "./store.js";
 /** Reloads all data on the page. */
 export const refresh = () => document.dispatchEvent(new Event("refresh"));
 
+/** The time in milliseconds for which requests wait after a keystroke, since the next one would replace them. */
+const typingPause = 250;
+let typedAt = -Infinity;
+
+/**
+ * Shows the page at url at once, for a keystroke in a field. The URL is the only copy of the field's text, so every link
+ * and action agrees with it. A field's consecutive edits are one entry of the history.
+ */
+export function editURL(url, field) {
+  if (history.state === field) history.replaceState(field, "", url);
+  else history.pushState(field, "", url);
+  typedAt = performance.now();
+  dispatchEvent(new HashChangeEvent("hashchange"));
+}
+
 /** Returns [data, error] for a GET of path. Polls at the given interval in seconds while the tab is
  * visible, without overlapping requests. An interval of 0 disables polling. */
 export function useData(path, interval = 2) {
@@ -28,7 +43,9 @@ export function useData(path, interval = 2) {
     };
     const stop = new AbortController();
     for (const name of ["refresh", "visibilitychange"]) document.addEventListener(name, poll, { signal: stop.signal });
-    poll();
+    const pause = typedAt + typingPause - performance.now();
+    if (pause > 0) timer = setTimeout(poll, pause);
+    else poll();
     return () => { cancel(); stop.abort(); };
   }, [path, interval]);
   return result.path === path ? [result.data, result.error] : [];

@@ -2,6 +2,7 @@
 // Job filters. The same object gives a list's URL, its query and the body of a bulk action.
 import { plain, uncolour } from "./format.js";
 import { jobsURL, query, useData } from "./data.js";
+import { stateWord } from "./parts.js";
 
 /** @typedef {Record<string, string | string[] | undefined>} Filter */
 
@@ -20,7 +21,7 @@ export const filters = {
   since: { label: "Submitted" },
   q: { label: "Name or ID begins with", flag: "search", isChip: true },
   name: { label: "Name", flag: "search", isChip: true },
-  error: { label: "Error contains", isChip: true },
+  error: { label: "Error contains" },
   error_key: { label: "Error", flag: "error", isChip: true },
 };
 
@@ -93,8 +94,10 @@ export function useFiltered(route, filter, params, interval) {
  * @param {Filter} filter
  */
 export function describeFilter(filter) {
-  const given = Object.keys(filters).filter((key) => filter[key]);
-  return given.map((key) => `${filters[key].label}: ${plain(uncolour(String(filter[key])))}.`).join(" ");
+  /** @type {Filter} */
+  const words = { ...filter, state: stateWord(filter.state) };
+  const given = Object.keys(filters).filter((key) => words[key]);
+  return given.map((key) => `${filters[key].label}: ${plain(uncolour(String(words[key])))}.`).join(" ");
 }
 
 /**

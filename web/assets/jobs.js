@@ -1,7 +1,8 @@
 // The hash jobs submitted from this browser, and the page of a single job.
-import { html, useEffect, useState } from "./lib/preact-htm.js";
+import { html, useState } from "./lib/preact-htm.js";
 import { about, clock, count, lasted, plain, plural, seconds, short } from "./format.js";
-import { call, ended, forget, state, take } from "./store.js";
+import { call, ended, forget, state } from "./store.js";
+import { useData } from "./data.js";
 import { Ask, Card, Copy, Facts, Line, Scroll, State, nodeFlag } from "./parts.js";
 import { canRetry } from "./actions.js";
 import { Verify } from "./check.js";
@@ -37,7 +38,7 @@ function cancelling(j, purge) {
     text: purge ? "The value, the checkpoints and the hash of the data are erased on both nodes. This cannot be undone."
       : `${percent(j)} of ${count(j.iterations)} iterations are done. The computation is stopped. This cannot be undone.`,
     yes: purge ? "Purge job" : "Cancel job",
-    run: () => call("DELETE", "v1/jobs/" + j.id + (purge ? "?purge=true" : "")).then(take),
+    run: () => call("DELETE", "v1/jobs/" + j.id + (purge ? "?purge=true" : "")),
   };
 }
 
@@ -47,22 +48,13 @@ function Retry({ j, ask }) {
     title: `Retry job ${j.id}?`,
     text: "The job is queued again with the same ID.",
     yes: "Retry job",
-    run: () => call("POST", `v1/jobs/${j.id}/retry`).then(take),
+    run: () => call("POST", `v1/jobs/${j.id}/retry`),
   })}>Retry</button>`;
 }
 
-/** Why a job is where it is, asked for again while it is open. */
-function useWhy(id, on, j) {
-  const [why, setWhy] = useState(null);
-  useEffect(() => {
-    if (!on) return;
-    let gone = false;
-    const look = () => { if (!document.hidden) call("GET", `v1/jobs/${id}/explain`).then((e) => { if (!gone) setWhy(e); }, () => {}); };
-    look();
-    const timer = j && ended(j) ? 0 : setInterval(look, 3000);
-    return () => { gone = true; clearInterval(timer); };
-  }, [id, on, j?.state]);
-  return why;
+/** Why a job is where it is, asked for again while it is open. The parameter _ discards the answer for an earlier state. */
+function useWhy(j, isWanted) {
+  return useData(j && isWanted && `v1/jobs/${j.id}/explain?_=${j.state}`, j && ended(j) ? 0 : 3)[0];
 }
 
 /** Matches the reasons that the page of a program job shows in another way: its attempts, and the button "Run now". */
@@ -76,7 +68,7 @@ function Why({ why }) {
 function Mine({ id, place, ask }) {
   const j = state.jobs.get(id);
   const [open, setOpen] = useState("");
-  const why = useWhy(id, open === "why" || place && j?.state === "queued", j);
+  const why = useWhy(j, open === "why" || place && j?.state === "queued");
   const link = html`<a href=${"#/job/" + id}><code>${id}</code></a>`;
   if (j === null || j === undefined) {
     return html`<li><div class="what">${link}<span class="soft">${j === null ? "○ not found" : "○ loading"}</span></div>
@@ -116,18 +108,8 @@ export function MyJobs() {
 
 // ---- the page of one job ---------------------------------------------------
 
-/** Loads a document of the job when it has ended, or asks for it. */
-function useDocument(id, what, on) {
-  const [doc, setDoc] = useState(null);
-  const [error, setError] = useState("");
-  useEffect(() => {
-    setDoc(null);
-    setError("");
-    if (!on) return;
-    call("GET", `v1/jobs/${id}/${what}`).then(setDoc, (e) => setError(e.message));
-  }, [id, what, on]);
-  return [doc, error];
-}
+/** Loads a document of a job, unless version is false. It loads it again when version changes. */
+const useDocument = (id, what, version) => useData(version && `v1/jobs/${id}/${what}?_=${version}`, 0);
 
 function Checkpoints({ j }) {
   const [doc, error] = useDocument(j.id, "checkpoints", !j.purged && j.state + Math.floor(j.done / Math.max(j.iterations / 20, 1)));
@@ -158,7 +140,7 @@ function Receipt({ j }) {
 export function JobPage({ id }) {
   const [ask, setAsk] = useState(null);
   const j = state.jobs.get(id);
-  const why = useWhy(id, Boolean(j), j);
+  const why = useWhy(j, true);
   const { list } = state, place = list?.ids.indexOf(id) ?? -1;
   const step = (by, word) => list.ids[place + by] && html`<a href=${"#/job/" + list.ids[place + by]}>${word}</a>`;
   const head = place < 0 ? html`<p class="crumb"><a href="#/jobs">← Jobs</a></p>`

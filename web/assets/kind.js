@@ -4,7 +4,7 @@ import { html, useState } from "./lib/preact-htm.js";
 import { count, fromNow, lasted, plain, plural, when } from "./format.js";
 import { call, isPrivate, state } from "./store.js";
 import { jobsURL, query, refresh, useData } from "./data.js";
-import { notify, Pause } from "./actions.js";
+import { beginRequest, notify, Pause } from "./actions.js";
 import { Charts } from "./activity.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
@@ -90,6 +90,7 @@ function LimitForm({ url, limit }) {
   /** @param {Event} e */
   const save = async (e) => {
     e.preventDefault();
+    const isLatest = beginRequest();
     if (!/^\d*$/.test(concurrency.trim())) {
       setError(`Invalid number of jobs "${concurrency}"; give a whole number, or nothing for no limit.`);
       return;
@@ -98,9 +99,11 @@ function LimitForm({ url, limit }) {
     try {
       await call("PUT", url, wanted);
     } catch (refusal) {
-      setError(refusal instanceof Error ? refusal.message : String(refusal));
+      if (isLatest()) setError(refusal instanceof Error ? refusal.message : String(refusal));
       return;
     }
+    if (!isLatest()) return;
+
     setError("");
     notify(wanted.concurrency || wanted.rate || fair ? "The limit is saved." : "The limit is removed.");
     refresh();

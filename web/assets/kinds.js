@@ -75,6 +75,10 @@ export function KindStatus({ k }) {
 /** Says what to do about a kind whose jobs no worker may lease. It offers no command, since only the user knows the program. */
 export function NoWorker({ k }) {
   if (!hasNoWorker(k)) return null;
+  const fleet = state.status?.fleet;
+  if (fleet?.paused && (k.program || fleet.programs?.kinds.some(({ kind }) => kind === k.kind))) {
+    return html`<div class="alone"><p><strong>Launches are paused,</strong> so <a href="#/machines">the fleet</a> starts no worker for ${k.kind}.</p></div>`;
+  }
   if (k.workers.length) {
     return html`<div class="alone"><p><strong>No present worker may take ${plural(k.unserved, k.kind + " job")}.</strong> The page of a <a href=${jobsURL({ kind: k.kind, state: "queued" })}>queued job</a> says why.</p></div>`;
   }

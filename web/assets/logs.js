@@ -19,7 +19,7 @@ function append(stream = { text: "", decoder: new TextDecoder() }, { data = "", 
 /** Polls a job's logs while the tab is visible. */
 function useLogs(job) {
   const [logs, setLogs] = useState({});
-  const isOpen = !ended(job), read = useRef({});
+  const read = useRef({});
   useEffect(() => {
     let timer, isStopped;
     const poll = async () => {
@@ -35,9 +35,9 @@ function useLogs(job) {
       }
       timer = setTimeout(poll, interval);
     };
-    if (isOpen || !read.current.ended) poll();
+    poll();
     return () => { isStopped = true; clearTimeout(timer); };
-  }, [isOpen]);
+  }, [job.finished_at]); // a retry may begin and end between two events
   return logs;
 }
 

@@ -2,7 +2,7 @@
 import { html, useState } from "./lib/preact-htm.js";
 import { about, age, bytes, clock, count, money, plural, seconds, short, when } from "./format.js";
 import { call, state } from "./store.js";
-import { Ask, base, Card, Problem, Scroll, text } from "./parts.js";
+import { Ask, base, Card, errorText, Problem, Scroll, text } from "./parts.js";
 import { runName, runURL, useData } from "./data.js";
 import { Offers } from "./kinds.js";
 
@@ -151,6 +151,7 @@ function RunMachines({ s }) {
 
 const phases = {
   working: ["●", "good"], idle: ["●", "soft"], pending: ["○", "soft"], booting: ["○", "warn"], silent: ["■", "bad"], draining: ["▲", "warn"], ending: ["▲", "soft"], stopped: ["■", "soft"],
+  "set aside": ["■", "bad"],
 };
 
 /** Sends a command to the scheduler. */
@@ -182,6 +183,7 @@ export function Fleet({ s }) {
   const [ask, setAsk] = useState(null);
   const f = s.fleet, n = instanceCount(f), operator = state.you.role === "operator", pays = f.kind === "ec2", asks = orders(f);
   const problems = programProblems(f.programs);
+  const hint = f.instances.some((i) => i.set_aside) ? "drain a worker that is set aside to replace it." : "idle workers terminate automatically.";
   const button = (word, question, of = "") => html`<button type="button" class="small" aria-label=${word + (of && " " + of)} onClick=${() => setAsk(question())}>${word}</button>`;
   const head = html`<span class="group"><span class="soft">${f.booting ? count(f.booting) + " booting, " : ""}${count(f.running)} running, of at most ${count(f.max)}${pays && n ? `, ${perHour(f.price_per_hour)}` : ""}</span>
     ${operator ? [f.pause_asked ? button("Resume launches", asks.resume) : button("Pause launches", asks.pause), n ? button("Stop all", asks.stop) : null] : null}</span>`;
@@ -190,22 +192,23 @@ export function Fleet({ s }) {
     ${problems.map((text) => html`<p class="warn" key=${text}>▲ ${text}</p>`)}
     ${n && !operator ? html`<p class="empty">Only operators can see the workers and the scheduler's decisions.</p>`
     : n ? html`<${Scroll} label="Table of the fleet" tall>
-      <table class="live">
+      <table class="live fleet">
         <caption class="hidden">The fleet's workers</caption>
         <thead><tr><th scope="col">Worker</th><th scope="col">State</th><th scope="col" class="num">Jobs</th>${pays && html`<th scope="col" class="num">Age</th><th scope="col" class="num">$/h</th>`}${operator ? html`<th scope="col" class="num">Actions</th>` : null}</tr></thead>
         <tbody>${f.instances.slice(0, 100).map((i) => {
-          const [m, level] = phases[i.state] ?? ["○", "soft"];
+          const phase = i.set_aside ? "set aside" : i.state;
+          const [m, level] = phases[phase] ?? ["○", "soft"];
           return html`<tr key=${i.id}><th scope="row"><code>${i.id}</code><br /><span class="soft">${i.type}${i.spot ? " Spot" : ""} ${i.zone} ${i.address} ${i.handlers}</span></th>
-            <td><span class=${level}><span aria-hidden="true">${m}</span> ${i.state}</span></td>
-            <td class="num">${count(i.leases)}</td>
-            ${pays && html`<td class="num">${i.launched_at ? age(seconds(s.now) - seconds(i.launched_at)) : "–"}</td>
-            <td class="num">${i.price_per_hour == null ? "n/a" : money(i.price_per_hour)}</td>`}
+            <td><span class=${level}><span aria-hidden="true">${m}</span> ${phase}</span>${i.error && html`<p class="sub clamp">${errorText(i.error)}</p>`}</td>
+            <td class="num" data-word="jobs">${count(i.leases)}</td>
+            ${pays && html`<td class="num" data-word="age">${i.launched_at ? age(seconds(s.now) - seconds(i.launched_at)) : "–"}</td>
+            <td class="num" data-word="$/h">${i.price_per_hour == null ? "n/a" : money(i.price_per_hour)}</td>`}
             ${operator ? html`<td class="acts">${button("Drain", () => asks.drain(i), i.id)} ${button("Terminate", () => asks.end(i), i.id)}</td>` : null}</tr>`;
         })}</tbody>
       </table>
     <//>${n > 100 ? html`<p class="hint">Showing 100 of ${count(n)}.</p>` : null}`
     : html`<p class="empty">No worker is running${pays ? ", so workers cost nothing" : ""}.${f.paused || s.queued || problems.length ? "" : ` The first is launched when jobs are queued, ready in about ${about(f.boot_seconds)}.`}</p>`}
-    <p class="hint" id="stop-paying">${pays ? html`List prices, EC2 only, volumes not counted. <strong>To stop paying:</strong> ` : ""}${n && operator ? html`<em>Stop all</em> terminates the workers; idle workers terminate automatically. ` : ""}${pays ? html`<code>scripts/teardown.sh</code> terminates the nodes too.` : ""}</p>
+    <p class="hint" id="stop-paying">${pays ? html`List prices, EC2 only, volumes not counted. <strong>To stop paying:</strong> ` : ""}${n && operator ? html`<em>Stop all</em> terminates the workers; ${hint} ` : ""}${pays ? html`<code>scripts/teardown.sh</code> terminates the nodes too.` : ""}</p>
     <${Ask} ask=${ask} close=${() => setAsk(null)} />
   <//>`;
 }

@@ -70,11 +70,13 @@ function Retrying({ kinds, total }) {
     ${others > 0 && html`<${Warning}>${named.length ? "Other" : "Smaller"} kinds: <a href=${jobsURL({ state: "retrying" })}>${plural(others, "job")} retrying</a>.<//>`}`;
 }
 
-/** Returns the URL of the page that says how to start a missing worker, or "" if none is missing. */
-function missingWorkerURL(s, unserved) {
-  if (unserved.length) return "#/kinds";
+/** Links to the page that says how to get a missing worker, if one is missing. */
+function WorkerHelp({ s, unserved }) {
+  const link = (url, word) => location.hash !== url && html`<a class="button primary" href=${url}>${word}</a>`;
+  if (s?.forecast.launches_paused) return link("#/machines", "See the fleet");
+  if (unserved.length) return link("#/kinds", "Start a worker");
   const needsHashWorker = s?.forecast.state === "stalled" && s.queued > 0 && !s.Workers && !isPaused(s);
-  return needsHashWorker && location.hash !== "#/machines" ? "#/machines" : "";
+  return needsHashWorker && link("#/machines", "Start a worker");
 }
 
 /** list is from useKinds. */
@@ -83,7 +85,6 @@ function Forecast({ s, list }) {
   const f = s?.forecast;
   const unserved = kinds.filter(hasNoWorker);
   const names = abridgeList(unserved.map((k) => k.kind), 6);
-  const helpURL = missingWorkerURL(s, unserved);
   const schedules = (s?.failing_schedules ?? []).map((schedule) => schedule.name).filter(Boolean); // other clients' schedules have no name
   const failing = schedules.length > 0 && plural(schedules.length, "schedule") + " failing";
   const [summary, reason] = s ? summarize(s, retrying) : ["Connecting"];
@@ -99,7 +100,7 @@ function Forecast({ s, list }) {
     <${Retrying} kinds=${kinds} total=${retrying} />
     ${failing && html`<${Warning}><a href="#/kinds">${failing}</a>: ${text(abridgeList(schedules, 3))}.<//>`}
     <${Announcement} headline=${s ? headline : ""} topic=${f?.state + level} /></div>
-    <div class="group">${helpURL && html`<a class="button primary" href=${helpURL}>Start a worker</a>`}<${Pause} /></div>
+    <div class="group"><${WorkerHelp} s=${s} unserved=${unserved} /><${Pause} /></div>
   </section>`;
 }
 

@@ -109,6 +109,8 @@ export function Line({ text, what }) {
  * look is the class of the confirming button, "danger" by default. */
 export function Ask({ ask, close }) {
   const dialog = useRef(null);
+  const shown = useRef(null);
+  shown.current = ask;
   const [error, setError] = useState("");
   const [busy, setBusy] = useState(false);
   useLayoutEffect(() => {
@@ -119,11 +121,13 @@ export function Ask({ ask, close }) {
   }, [ask]);
   if (!ask) return null;
   const run = async () => {
+    if (busy) return;
     setBusy(true);
     try {
       await ask.run(dialog.current.querySelector("input")?.value);
-      dialog.current?.close();
+      if (shown.current === ask) dialog.current.close();
     } catch (e) {
+      if (shown.current !== ask) return; // the user has gone back, and may see another question
       setError(e instanceof Error ? e.message : String(e));
       setBusy(false);
     }

@@ -1,7 +1,7 @@
 // @ts-check
 // The list of schedules, with the outcome of each one's last slot.
 import { html } from "./lib/preact-htm.js";
-import { fromNow, when } from "./format.js";
+import { fromNow } from "./format.js";
 import { call, isPrivate, state } from "./store.js";
 import { kindURL, query, useData } from "./data.js";
 import { showDialog } from "./actions.js";
@@ -34,10 +34,26 @@ function confirmRun(s) {
   showDialog({ title: `Run ${s.name} now?`, text: `This submits one more ${s.kind} job, and does not change the schedule.${order}`, yes: "Run now", look: "primary", run });
 }
 
-/** @param {{slot: Slot, prefix?: string}} props */
-function Outcome({ slot, prefix }) {
+/**
+ * Formats a timestamp in a schedule's zone, like its cron expression: "Jan 6, 02:30 GMT+9". If the browser lacks the
+ * zone, it uses and names its own.
+ * @param {string} at
+ * @param {string} timeZone
+ */
+function inZone(at, timeZone) {
+  /** @type {Intl.DateTimeFormatOptions} */
+  const format = { month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", hourCycle: "h23", timeZoneName: "short" };
+  try {
+    return new Date(at).toLocaleString("en-US", { ...format, timeZone });
+  } catch {
+    return new Date(at).toLocaleString("en-US", format);
+  }
+}
+
+/** @param {{slot: Slot, zone: string, prefix?: string}} props */
+function Outcome({ slot, zone, prefix }) {
   return html`<p>${prefix && html`<span class="sub">${prefix} </span>`}<${State} state=${slot.outcome} />
-      <a class="nowrap" href=${"#/job/" + slot.job} title=${"Slot " + slot.slot}>${when(slot.at, true)}</a></p>
+      <a class="nowrap" href=${"#/job/" + slot.job} title=${"Slot " + slot.slot}>${inZone(slot.at, zone)}</a></p>
     ${slot.error && html`<p class="sub clamp">${errorText(slot.error)}</p>`}`;
 }
 
@@ -49,10 +65,10 @@ function Row({ s }) {
     <th scope="row"><span class="name">${text(s.name)}</span> ${owner && html`<span class="sub">of ${text(owner)}</span>`}</th>
     <td data-word="kind"><a href=${kindURL(s.kind)}>${s.kind}</a></td>
     <td><code>${text(s.cron)}</code> <span class="sub">${text(s.zone)}</span></td>
-    <td class="last">${s.last ? html`<${Outcome} slot=${s.last} />` : html`<span class="soft">no job yet</span>`}
-      ${s.last_ended && html`<${Outcome} slot=${s.last_ended} prefix="previous" />`}
+    <td class="last">${s.last ? html`<${Outcome} slot=${s.last} zone=${s.zone} />` : html`<span class="soft">no job yet</span>`}
+      ${s.last_ended && html`<${Outcome} slot=${s.last_ended} zone=${s.zone} prefix="previous" />`}
       ${s.error && html`<p class="warn">▲ ${text(s.error)}</p>`}</td>
-    <td data-word=${next && "next"}>${next && `${when(next, true)}, ${fromNow(next)}`}</td>
+    <td data-word=${next && "next"}>${next && `${inZone(next, s.zone)}, ${fromNow(next)}`}</td>
     <td class="acts"><button class="small" aria-label=${"Run now: " + s.name} onClick=${() => confirmRun(s)}>Run now…</button></td>
   </tr>`;
 }

@@ -90,7 +90,8 @@ export function ended(j) {
 /** Reports whether a job is scheduled, snoozed or retrying. */
 export const waitsForTime = (j) => j.delayed && j.delayed !== "held";
 
-export function take(j) {
+/** Only the stream may call this. The response to an action could be older than the last event. */
+function take(j) {
   const before = state.jobs.get(j.id);
   state.jobs.set(j.id, j);
   if (before && !ended(before) && ended(j) && state.mine.includes(j.id) && document.hidden) state.done++;

@@ -1,15 +1,15 @@
 // The Submit page: input by drop, paste or file chooser, an estimate of the duration, and the
 // equivalent shell command.
-import { html, useEffect, useState } from "./lib/preact-htm.js";
+import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
 import { about, bytes, money, plain, plural } from "./format.js";
 import { keep, load, remember, state } from "./store.js";
 import { query, refresh, runURL } from "./data.js";
 import { base, Card, Choice, commandLine, curl, Line, nodeFlag, quote } from "./parts.js";
 
-/** A whole number as the API takes it, NaN if it is none. */
+/** A whole number as the API takes it, NaN if it is none. A separator must precede three digits, since 1,5 is not 15. */
 export function iterations(text) {
-  const digits = text.trim().replaceAll(/[_, ]/g, "");
-  const n = /^\d+$/.test(digits) ? Number(digits) : NaN;
+  const isWhole = /^(\d+|\d{1,3}([_, ]\d{3})+)$/.test(text.trim());
+  const n = isWhole ? Number(text.replaceAll(/\D/g, "")) : NaN;
   return n >= 1 && n <= 2 ** 53 ? n : NaN;
 }
 
@@ -45,13 +45,13 @@ function newKey() {
 }
 
 /** Uploads a file and resolves to the job ID. Uses XMLHttpRequest because fetch reports no upload progress. */
-function send(file, params, progress) {
+function send(file, params, key, progress) {
   return new Promise((done, failed) => {
     const form = new FormData();
     form.append("data", file);
     const req = new XMLHttpRequest();
     req.open("PUT", "enqueue" + params);
-    req.setRequestHeader("Idempotency-Key", newKey());
+    req.setRequestHeader("Idempotency-Key", key);
     req.upload.addEventListener("progress", (p) => progress(p.lengthComputable ? p.loaded / p.total : 0));
     req.addEventListener("loadend", () => {
       let answer = null;
@@ -102,6 +102,7 @@ export function Submit({ s, offered, isFolded }) {
   const [sent, setSent] = useState("");
   const [part, setPart] = useState(-1);
   const [how, setHow] = useState("cli");
+  const unfinished = useRef(null); // of a submit that has failed: the remaining files, the settings, the key and the number sent
   const n = iterations(text), words = split(command), size = files.reduce((sum, f) => sum + f.size, 0);
 
   const choose = (some) => {
@@ -135,15 +136,25 @@ export function Submit({ s, offered, isFolded }) {
     setError("");
     setSent("");
     setPart(0);
-    const run = words && words[0] + "~" + newKey().slice(0, 8);
+
+    // A request that failed may have made its job. So the same submit keeps its keys, and goes on at that file.
+    const settings = chain ? n : command;
+    const isRepeat = unfinished.current?.files === files && unfinished.current.settings === settings;
+    const upload = isRepeat ? unfinished.current : { files, settings, key: newKey(), sent: 0 };
+    const run = words && words[0] + "~" + upload.key.slice(0, 8);
+    unfinished.current = null;
     for (const [i, file] of files.entries()) {
       try {
-        const id = await send(file, chain ? "?iterations=" + n : kindQuery(words, { run, name: file.name }), (p) => setPart((i + p) / files.length));
-        setSent(chain ? html`<a href=${"#/job/" + id}><code>${id}</code></a>` : html`<a href=${runURL(run)}>${plural(i + 1, "job")}</a>`);
+        const params = chain ? "?iterations=" + n : kindQuery(words, { run, name: file.name });
+        const id = await send(file, params, upload.key + "-" + upload.sent, (p) => setPart((i + p) / files.length));
+        upload.sent++;
+        setSent(chain ? html`<a href=${"#/job/" + id}><code>${id}</code></a>` : html`<a href=${runURL(run)}>${plural(upload.sent, "job")}</a>`);
         if (chain) remember(id);
       } catch (err) {
         setError(plain(file.name + ": " + err.message));
-        setFiles(files.slice(i)); // submitting again sends the remaining files
+        upload.files = files.slice(i);
+        unfinished.current = upload;
+        setFiles((now) => now === files ? upload.files : now);
         break;
       }
     }
@@ -158,6 +169,10 @@ export function Submit({ s, offered, isFolded }) {
     e.preventDefault();
     choose(e.dataTransfer?.files);
   };
+  const chooseFromInput = (e) => {
+    choose(e.target.files);
+    e.target.value = ""; // or choosing the same files again would not be a change
+  };
   const chooseType = (on) => {
     setChain(on);
     keep("workmanager.chain", on);
@@ -166,7 +181,7 @@ export function Submit({ s, offered, isFolded }) {
   const form = html`
     <form onSubmit=${submit} onInput=${() => setChain(chain)} novalidate>
       <div class=${"drop" + (over ? " over" : "")} id="drop" onDragEnter=${drag} onDragOver=${drag} onDragLeave=${() => setOver(false)} onDrop=${drop}>
-        <input type="file" id="file" class="hidden" multiple onChange=${(e) => choose(e.target.files)} />
+        <input type="file" id="file" class="hidden" multiple onChange=${chooseFromInput} />
         <label for="file" class="button">Choose files</label>
         <span id="file-name">${files.length ? html`<strong>${files[1] ? plural(files.length, "file") : plain(files[0].name)}</strong>, ${bytes(size)}` : "or drop them here, or paste text"}</span>
       </div>

@@ -1,9 +1,9 @@
 // The page of a program job: its facts, input, output, logs and attempts, and a command to reproduce it.
 import { html, useEffect } from "./lib/preact-htm.js";
 import { bytes, clock, count, fromNow, lasted, money, plural, seconds, usage, when } from "./format.js";
-import { call, ended, isPrivate, take, waitsForTime } from "./store.js";
+import { call, ended, isPrivate, waitsForTime } from "./store.js";
 import { jobsURL, kindURL, query, refresh, runURL, runName, useData } from "./data.js";
-import { canRetry, confirmAction, notifyError, retryJob } from "./actions.js";
+import { canRetry, confirmAction, onFirstClick, retryJob } from "./actions.js";
 import { sameCommand, Verdict } from "./failures.js";
 import { groupURL } from "./filters.js";
 import { Logs } from "./logs.js";
@@ -45,7 +45,7 @@ function Reproduce({ j }) {
 
 const time = (at) => at && html`<time datetime=${at}>${new Date(at).toLocaleDateString("en-CA")} ${clock(new Date(at), true)}</time>`;
 
-const runNow = (j) => call("POST", `v1/jobs/${j.id}/reschedule`).then(take, notifyError);
+const runNow = (j) => call("POST", `v1/jobs/${j.id}/reschedule`);
 
 /** Reports whether the node still has the job's input. */
 const hasInput = (j) => Boolean(j.input?.type || j.input?.kept_until);
@@ -108,16 +108,17 @@ function Failure({ j }) {
 /** job comes from the event stream; why is the rendered explanation. */
 export function Task({ job, why }) {
   const [details, error] = useData(`v1/jobs/${job.id}?details=true`, 10);
-  useEffect(() => { if (details) refresh(); }, [job.state, job.attempts, job.purged, !details]);
-  const j = details?.state === job.state ? { ...details, delayed: undefined, run_at: undefined, ...job } : job;
-  const failed = j.state === "failed" && !j.purged, target = { ids: [j.id] };
+  useEffect(() => { if (details) refresh(); }, [job.state, job.attempts, job.finished_at, job.purged, !details]);
+  const isCurrent = details?.state === job.state && details.finished_at === job.finished_at;
+  const j = isCurrent ? { ...details, delayed: undefined, run_at: undefined, ...job } : job;
+  const failed = j.state === "failed" && !j.purged, target = { ids: [j.id], state: ended(j) ? j.state : undefined };
   const isUnstarted = !j.tries && (j.delayed || j.state === "cancelled" && !j.attempts);
   const lastError = !ended(j) && j.tries?.at(-1).error;
   return html`<section class=${"card live" + (failed ? " forecast bad" : "")} id="job" aria-label="The job">
       <div class="split"><div><h2 class="title">${j.name ? text(j.name) : j.kind + " job"}</h2>
         <p class="sub status"><${State} state=${j.state} delayed=${j.delayed} />${j.purged && " and purged"} ID <code>${j.id}</code> <${Copy} text=${j.id} what="the ID" /></p></div>
-        <span class="group">${failed && canRetry(j) && html`<button class="primary" onClick=${() => retryJob(j.id)}>Retry</button>`}
-          ${waitsForTime(j) && html`<button class="primary" onClick=${() => runNow(j)}>Run now</button>`}
+        <span class="group">${failed && canRetry(j) && html`<button class="primary" onClick=${onFirstClick(() => retryJob(j.id))}>Retry</button>`}
+          ${waitsForTime(j) && html`<button class="primary" onClick=${onFirstClick(() => runNow(j))}>Run now</button>`}
           ${!j.purged && html`<button onClick=${() => confirmAction(ended(j) ? "purge" : "cancel", target, [j])}>${ended(j) ? "Purge…" : "Cancel…"}</button>`}</span></div>
       <div class="say">${(!ended(j) || j.state === "cancelled") && why}${lastError && html`<p class="clamp">Last error: ${errorText(lastError)}</p>`}${!ended(j) && j.behind > 0 && html`<${Behind} j=${j} />`}${j.state === "leased" && j.progress && html`<progress value=${j.progress} aria-label="Progress" />`}${failed && html`<${Failure} j=${j} />`}</div>
       <${Problem} error=${error} /><${Facts} of=${factsOf(j)} look="meta" />
