@@ -81,6 +81,28 @@ func TestRun_dashboardShowsRunsAcrossHandovers(t *testing.T) {
 	b.says("#runs", "1 of 1")
 	b.holds(30*time.Second, `document.querySelector("#age").dataset.state === "live"`)
 
+	// A corrected input counts once, whether it keeps its name or not.
+	for _, c := range []struct{ label, before, after string }{
+		{"files", `echo ok >a; echo ok >b; echo bad >c; workmanager run --label files a b c -- grep ok`, `echo ok >c; workmanager run --label files a b c -- grep ok`},
+		{"lines", `printf 'ok1\nok2\nbad\n' | workmanager run --label lines --lines -- grep ok`, `printf 'ok1\nok2\nok3\n' | workmanager run --label lines --lines -- grep ok`},
+	} {
+		shell := func(script string) error {
+			cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
+			cmd.Dir = r.dir
+			cmd.Env = append(harness.Environment(), "XDG_STATE_HOME="+r.state, "PATH="+filepath.Dir(harness.Binary)+":"+os.Getenv("PATH"))
+			return cmd.Run()
+		}
+		if shell(c.before) == nil {
+			t.Fatalf("%s: the run with a bad input succeeded", c.label)
+		}
+		b.says("#runs li", c.label, "2 of 3 completed", "1 failed")
+		if err := shell(c.after); err != nil {
+			t.Fatalf("%s: the corrected run: %v", c.label, err)
+		}
+		b.says("#runs li", c.label, "3 of 3 completed ·")
+		b.holds(30*time.Second, `!document.querySelector("#failures")`)
+	}
+
 	finish = start("beta")
 	b.says("#runs", "beta")
 	b.open("#/machines")

@@ -336,6 +336,14 @@ func (m *Manager) status(decisions int) api.FleetStatus {
 	}
 	demand, _ := m.Backlog.Demand(context.Background()) // from memory; after an error, the last reports are shown
 	st := fleetStatus(s.Fleet(m.Now(), demand.Workers...))
+	if m.Tasks != nil {
+		lastErrors := m.Tasks.SetAsideErrors(context.Background())
+		for i := range st.Instances {
+			instance := &st.Instances[i]
+			instance.Error, instance.SetAside = lastErrors[instance.ID]
+		}
+	}
+
 	for _, e := range s.Decisions(max(decisions, 1)) {
 		st.Decisions = append(st.Decisions, fleetDecision(e))
 	}

@@ -693,6 +693,10 @@ type Instance struct {
 	PricePerHour *float64   `json:"price_per_hour"` // dollars; null if unknown
 
 	Handlers string `json:"handlers,omitempty"` // its handler programs: "app@1 ready, app@2 starting"
+
+	// SetAside is set if this node avoids the worker, which keeps failing while others succeed. Error is its last error.
+	SetAside bool   `json:"set_aside,omitempty"`
+	Error    string `json:"error,omitempty"`
 }
 
 // FleetDecision is a decision of the scheduler, and its reason. Consecutive decisions

@@ -85,6 +85,12 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 		}
 	}
 
+	for _, i := range fleet.Instances {
+		if i.SetAside {
+			fmt.Fprintf(ui.Stdout, "%s is set aside; 'workmanager fleet drain' replaces it. Its last error: %s\n", i.ID, display.Printable(cmp.Or(i.Error, "unknown")))
+		}
+	}
+
 	header, rows := fleetTable(fleet, time.Now())
 	return term.PrintTable(ui.Stdout, header, rows)
 }

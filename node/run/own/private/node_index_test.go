@@ -511,3 +511,31 @@ func BenchmarkIndex(b *testing.B) {
 	b.ReportMetric(imports.Seconds()/float64(b.N), "s/import")
 	b.ReportMetric(removals.Seconds()/float64(b.N), "s/removal")
 }
+
+func TestIndex_cancelsOnlyTheFailuresWhoseInputsWereCorrected(t *testing.T) {
+	x := newIndexed(t)
+	first := begin(t, x.dir)
+	first.run("a", journal.Done, "", "")
+	first.run("b", journal.Failed, "", "")
+	first.run("c", journal.Failed, "", "")
+	first.Close()
+
+	// A changed file is a new job with the same name.
+	second := begin(t, x.dir)
+	for _, state := range []journal.State{journal.Claimed, journal.Done} {
+		jobstest.Check(t, second.Append(journal.Record{ID: journal.JobID("b, changed"), Name: "b", State: state, Revision: 2}))
+	}
+	jobstest.Check(t, second.AppendEvent(journal.Event{Type: journal.EventFinished}))
+	second.Close()
+	x.wantStates("a:completed b:cancelled b:completed c:failed")
+
+	third := begin(t, x.dir, func(inv *journal.Invocation) { inv.Time = time.Now() })
+	jobstest.Check(t, third.AppendEvent(journal.Event{Type: journal.EventFinished, ResumedAll: true}))
+	third.Close()
+	x.wantStates("a:completed b:cancelled b:completed c:cancelled")
+
+	runs := jobstest.Must(x.Runs(t.Context(), api.JobFilter{}, 0)).Runs
+	if want := (api.Totals{Completed: 2}); len(runs) != 1 || runs[0].Totals != want {
+		t.Errorf("runs = %+v, want one with %+v", runs, want)
+	}
+}
