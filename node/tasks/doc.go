@@ -34,6 +34,7 @@
 //	workers_record_state.go        the states of a worker's record, and the events that change them
 //	workers_review.go              looks for the successes of other workers that confirm a throttle
 //	workers_throttle.go            gives only probes to a worker that keeps failing while others do not
+//	workers_setaside.go            finds the last errors of those, for the list of the fleet
 //	workers_suspects.go            isolates the jobs that may be crashing their workers
 //	workers_quarantine.go          ends the leases of quarantined workers
 //	workers_kinds.go               counts the jobs and workers of each kind (Census)

@@ -50,6 +50,7 @@ type streak struct {
 	since    time.Time     // the start of the first failed attempt
 	failedAt time.Time     // the last failure
 	failsIn  time.Duration // the duration of the last failed attempt
+	lastJob  jobs.ID       // the job of the last failure
 	label    string        // the label that all the failed jobs share, such as the name of a Celery task, or ""
 
 	reviewedAt      time.Time // the last search for a witness
@@ -100,7 +101,7 @@ func (r *record) needsLastJob() bool {
 }
 
 // onFailure enters the last attempt of a job, which has failed.
-func (r *record) onFailure(task *jobs.Task, now time.Time) {
+func (r *record) onFailure(id jobs.ID, task *jobs.Task, now time.Time) {
 	try := task.LastTry()
 	if r.failures == 0 {
 		r.since, r.label = try.At, task.Tags.Label
@@ -110,6 +111,7 @@ func (r *record) onFailure(task *jobs.Task, now time.Time) {
 	r.failures++
 	r.at, r.failedAt = now, now
 	r.failsIn = try.End().Sub(try.At)
+	r.lastJob = id
 
 	// A few bad inputs look like a broken worker at first. So an early probe that costs only a retry is not counted.
 	isEarly := r.state < confirmed && try.At.Sub(r.since) < minPatience

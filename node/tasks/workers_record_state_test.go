@@ -23,7 +23,7 @@ func failure(d time.Duration, phase jobs.Phase) recordEvent {
 	return func(r *recordRun) {
 		try := jobs.Try{At: r.now, Secs: d.Seconds(), Error: "no module"}
 		r.now = r.now.Add(d)
-		r.onFailure(&jobs.Task{Phase: phase, Tries: []jobs.Try{try}}, r.now)
+		r.onFailure(jobs.ID{}, &jobs.Task{Phase: phase, Tries: []jobs.Try{try}}, r.now)
 	}
 }
 
@@ -151,7 +151,7 @@ func TestRecord_keepsOnlyALabelThatAllFailuresShare(t *testing.T) {
 	for labels, want := range map[[3]string]string{{"a", "a", "a"}: "a", {"a", "b", "a"}: "", {"", "a", "a"}: ""} {
 		var r record
 		for _, label := range labels {
-			r.onFailure(&jobs.Task{Tags: jobs.Tags{Label: label}}, recordEpoch)
+			r.onFailure(jobs.ID{}, &jobs.Task{Tags: jobs.Tags{Label: label}}, recordEpoch)
 		}
 		if r.label != want {
 			t.Errorf("%q: got %q, want %q", labels, r.label, want)
