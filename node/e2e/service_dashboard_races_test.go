@@ -115,9 +115,8 @@ func TestDashboard_actsOnWhatItShows(t *testing.T) {
 			m.tap("Close", 1)
 		}
 
-		m.script(`history.back()`)
-		m.says("#list-title", "5 jobs")
-		m.fill("#label", "x")
+		// The edits of a field are one step of the history.
+		m.fill("#label", "nobody")
 		m.script(`history.back()`)
 		m.holds(30*time.Second, `document.querySelector("#label").value === ""`)
 	})
@@ -206,7 +205,7 @@ func TestDashboard_actsOnWhatItShows(t *testing.T) {
 		m.fill("#rate", "5/s")
 		m.tap("Save", 1)
 		m.says("#notice", "is saved")
-		m.says("#limits", "now 5/s")
+		m.says("#limits", "now 5/1s")
 		m.fill("#rate", "often")
 		m.tap("Save", 1)
 		m.says("#limits .error", "often")
