@@ -214,7 +214,7 @@ func TestRefusal_isAPageOnlyForABrowserOnAPage(t *testing.T) {
 	h := pageServer(t, fixedStatus{})
 	for _, c := range []struct{ path, accept, want string }{
 		{"/docs/search?q=" + strings.Repeat("x", 201), "text/html,*/*", "the limit is 200"},
-		{"/docs/a/%3Cb%3E", "text/html", `href="./../../assets/style.css"`},
+		{"/docs/nosuch", "text/html", `href="./../assets/style.css"`},
 		{"/docs/%3Cb%3E", "text/html", "■ &lt;b&gt;: no such page"},
 		{"/docs/nosuch", "*/*", `"status":404`},
 		{"/v1/nosuch", "text/html", `"status":404`},
