@@ -176,7 +176,7 @@ func TestDashboard_findsWhatBlocksAGroup(t *testing.T) {
 	// A node of an earlier release ignores the parameter.
 	m.do(chromedp.Evaluate[chromedp.Void](`{
 		const send = fetch;
-		window.fetch = (path, options) => send(path.replace("group=", "label=&ignored="), options);
+		window.fetch = (path, options) => send(path.replace("group=", "_="), options);
 	}`))
 	m.open("#/jobs?" + group)
 	m.says("#list", "cannot filter by group")
