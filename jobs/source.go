@@ -11,7 +11,7 @@ type Source struct {
 	Slot   int    `json:"slot,omitempty"`
 	Output Extent `json:"output,omitzero"`
 	Log    Extent `json:"log,omitzero"`
-	// IsReplaced is set if the job had failed, and is cancelled because the run went on with a corrected input.
+	// IsReplaced is set if the job had failed, and is cancelled because the run was resumed with a corrected input.
 	IsReplaced bool `json:"replaced,omitempty"`
 }
 

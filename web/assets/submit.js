@@ -137,7 +137,7 @@ export function Submit({ s, offered, isFolded }) {
     setSent("");
     setPart(0);
 
-    // A request that failed may have made its job. So the same submit keeps its keys, and goes on at that file.
+    // A request that failed may have made its job. So the same submit keeps its keys, and resumes at that file.
     const settings = chain ? n : command;
     const isRepeat = unfinished.current?.files === files && unfinished.current.settings === settings;
     const upload = isRepeat ? unfinished.current : { files, settings, key: newKey(), sent: 0 };

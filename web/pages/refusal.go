@@ -36,7 +36,7 @@ func WantsPage(r *http.Request) bool {
 	return isPage && strings.Contains(r.Header.Get("Accept"), "text/html")
 }
 
-// Refusal returns a page that says why r was refused, and sets its headers in h.
+// Refusal returns a page that explains why r was refused, and sets its headers in h.
 func Refusal(h http.Header, r *http.Request, status int, message string) []byte {
 	h.Set("Content-Type", mediaTypes[".html"])
 	h.Set("Content-Security-Policy", pagePolicy)
