@@ -5,7 +5,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"io"
 	"log"
@@ -41,11 +40,7 @@ func serve(kind string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // restores the default handling, so a second signal kills the process
-	nodes := &client.Client{
-		URLs:   []string{cmp.Or(os.Getenv("WORKMANAGER_NODE"), "http://127.0.0.1:5000")},
-		Token:  os.Getenv("WORKMANAGER_TOKEN"),
-		CAFile: os.Getenv("WORKMANAGER_CA"),
-	}
+	nodes := client.FromEnv()
 	defer nodes.Close()
 	return nodes.Serve(ctx, kind, client.ServeOptions{Lease: 10 * time.Second}, work)
 }
