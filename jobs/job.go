@@ -169,6 +169,8 @@ type Outcome struct {
 	Durability Durability
 	// Task is the state of a program job after a worker's report.
 	Task *Task
+	// Defaults are those that the node has applied to a submitted program job.
+	Defaults KindDefaults
 	// Err is why the write failed for this job. The rest of the batch continues.
 	Err error
 }

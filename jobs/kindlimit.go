@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -21,19 +22,23 @@ const (
 // fairArg is the fourth argument of a stored limit that has Fair set. Releases before 0.8.0 ignore it.
 const fairArg Arg = "fair"
 
-// KindLimit is an operator's limit on the jobs of a kind, over all workers and both nodes.
+// KindLimit is an operator's limit on the jobs of a kind, over all workers and both nodes, and the defaults of those jobs.
 type KindLimit struct {
 	ID          ID
 	Kind        string
 	Concurrency int // the maximum number of leased jobs; 0 means no limit
 	Rate        Rate
-	Fair        bool   // the labels of the kind's jobs take turns
+	Fair        bool // the labels of the kind's jobs take turns
+	Defaults    KindDefaults
 	By          string // the operator who set the limit
 	At          time.Time
 }
 
 // IsZero reports whether l sets nothing. Storing such a limit clears the kind's limit.
-func (l KindLimit) IsZero() bool { return l.Concurrency == 0 && l.Rate == Rate{} && !l.Fair }
+func (l KindLimit) IsZero() bool {
+	hasDefaults := l.Defaults != KindDefaults{}
+	return l.Concurrency == 0 && l.Rate == Rate{} && !l.Fair && !hasDefaults
+}
 
 // Check returns an *Error if the kind, the concurrency or the rate is invalid.
 func (l KindLimit) Check(where string) error {
@@ -61,6 +66,7 @@ func (l KindLimit) Order() Order {
 	if l.Fair {
 		args = append(args, fairArg)
 	}
+	args = append(args, l.Defaults.encode()...)
 	return Order{ID: l.ID, Name: l.By, Needs: Needs{Arch: NoArch}, Action: Action{Kind: LimitKind, Args: args}}
 }
 
@@ -79,7 +85,7 @@ func KindLimitOf(action []byte) (KindLimit, error) {
 		l.Rate, err = ParseRate(string(a.Args[2]))
 	}
 	if err == nil {
-		err = l.Check("body")
+		err = cmp.Or(l.Defaults.decode(a.Args[3:]), l.Check("body"))
 	}
 	if err != nil {
 		return KindLimit{}, fmt.Errorf("decode a limit: %w", err)

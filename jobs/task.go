@@ -195,13 +195,15 @@ type Order struct {
 	Files    []OrderFile // attached files
 
 	RunAt      time.Time     // the earliest start; zero or a past time means now
-	MaxBackoff time.Duration // the longest delay before a retry; 0 means DefaultMaxBackoff
+	MaxBackoff time.Duration // the longest delay before a retry; 0 means the kind's default, or DefaultMaxBackoff
 	Group      Group
 	// Headers carry context to the job's handler, such as a trace; see CheckHeaders. They are not part of the
 	// action, so a repeated key keeps the first headers. The map must not be changed after the submission.
 	Headers map[string]string
 	// InSequence means that the job is refused if an earlier job of its group in the same batch is refused.
 	InSequence bool
+	// OmitsRetries and OmitsTimeout mean that the submitter has left the option out, so that KindDefaults may replace it.
+	OmitsRetries, OmitsTimeout bool
 
 	// If TTL is not 0, the job is leased on submission to Worker, the submitter. An existing job is
 	// leased too, unless ended or leased to another worker.

@@ -271,6 +271,8 @@ func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
 	spec.Retries = o.Retries
 	spec.Timeout = o.Needs.Timeout
 	spec.MaxBackoff = o.MaxBackoff
+	spec.OmitsRetries = body["retries"] == nil
+	spec.HasNoTimeout = body["timeout"] != nil && spec.Timeout == 0
 	return spec, wrong.err()
 }
 

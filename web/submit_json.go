@@ -156,7 +156,8 @@ func (m *jobDecoder) finish(p *problems) submission {
 // finishProgram applies the defaults of a program job, and the rules between its options.
 func (m *jobDecoder) finishProgram(p *problems) {
 	p.add(m.data.CheckOptionalInput())
-	if !m.found["retries"] {
+	m.sub.OmitsRetries, m.sub.OmitsTimeout = !m.found["retries"], !m.found["timeout"]
+	if m.sub.OmitsRetries {
 		m.sub.Retries = jobs.DefaultRetries
 	}
 	p.add(checkDelayOrRunAt("body", m.found["delay"], m.found["run_at"]))

@@ -58,6 +58,12 @@ func (p *params) readProgramOptions(sub *submission, inBody map[string]bool) {
 	if !inBody["arch"] {
 		sub.Needs.Arch = needs.Arch
 	}
+
+	isOmitted := func(name string) bool {
+		_, isInQuery := p.get(name)
+		return !isInQuery && !inBody[name]
+	}
+	sub.OmitsRetries, sub.OmitsTimeout = isOmitted("retries"), isOmitted("timeout")
 }
 
 // readCombinedOptions reads the combinedOptions of a job whose options are all in the query.
@@ -165,6 +171,8 @@ func (s *submitServer) submittedJobResponse(ctx context.Context, o *jobs.Order, 
 	if out.Existed || o.Group.IsOrdered() { // the job may have ended already, or be waiting for its group
 		return jobAfterWrite(ctx, s.reader, out)
 	}
+
+	out.Defaults.Apply(o)
 	v := viewOf(out.Job, out.Durability)
 	task := jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Group: o.Group, RunAt: o.StartAfter(out.Job.CreatedAt)}
 	v.Task = new(task.Schedule(time.Now()))

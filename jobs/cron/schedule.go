@@ -42,6 +42,11 @@ type Spec struct {
 	Retries    int           `json:"retries,omitempty"`
 	Timeout    time.Duration `json:"timeout,omitempty"`
 	MaxBackoff time.Duration `json:"max_backoff,omitempty"`
+
+	// OmitsRetries means that the kind's default replaces Retries, which is then jobs.DefaultRetries for a 0.17.0 peer.
+	OmitsRetries bool `json:"omits_retries,omitempty"`
+	// HasNoTimeout means that a Timeout of 0 was given, which the kind's default does not replace.
+	HasNoTimeout bool `json:"no_timeout,omitempty"`
 }
 
 // Equal reports whether two specs have the same encoding.
@@ -80,6 +85,13 @@ type SlotJob struct {
 
 // IsReplaced reports whether the job was cancelled because it was still waiting at a later slot.
 func (j *SlotJob) IsReplaced() bool { return j.Rank == jobs.Cancelled && j.Task.Replaced }
+
+// ApplyDefaults sets the options that the schedule omits to those that its next job would get.
+func (s *Status) ApplyDefaults(d jobs.KindDefaults) {
+	o := s.ManualJob(jobs.ID{})
+	d.Apply(&o)
+	s.Retries, s.Timeout, s.MaxBackoff = o.Retries, o.Needs.Timeout, o.MaxBackoff
+}
 
 // IsFailing reports whether the latest slot has no job, or the newest job that ended has failed or was replaced.
 func (s *Status) IsFailing() bool {
@@ -172,6 +184,7 @@ func (s *Schedule) order(id jobs.ID, name string, g jobs.Group) jobs.Order {
 	o := jobs.Order{
 		ID: id, Owner: s.Owner, Name: name, Tags: jobs.Tags{Label: s.Label},
 		Priority: s.Priority, Retries: s.Retries, Needs: jobs.Needs{Timeout: s.Timeout}, MaxBackoff: s.MaxBackoff,
+		OmitsRetries: s.OmitsRetries, OmitsTimeout: s.Timeout == 0 && !s.HasNoTimeout,
 		Action: jobs.Action{Kind: s.Kind, Args: s.Args},
 	}
 	if !s.Overlap {

@@ -53,14 +53,14 @@ func (s *Registry) Pauses(ctx context.Context) (jobs.Pauses, error) {
 	return r.pauses, err
 }
 
-// Limits returns the limits on concurrency and rate that are in effect. It omits Fair, which limits nothing: a kind
-// that is only fair needs no permits, and a version that is only fair stays under the limit of its NAME.
+// Limits returns the limits on concurrency and rate that are in effect. It omits Fair and Defaults, which limit
+// nothing: a kind that has only those needs no permits, and such a version stays under the limit of its NAME.
 func (s *Registry) Limits(ctx context.Context) (jobs.KindLimits, error) {
 	r, err := s.readRegistry(ctx)
 	return r.limits, err
 }
 
-// LimitSettings returns what operators have set for each kind, including Fair, sorted by kind.
+// LimitSettings returns what operators have set for each kind, including Fair and Defaults, sorted by kind.
 func (s *Registry) LimitSettings(ctx context.Context) ([]jobs.KindLimit, error) {
 	r, err := s.readRegistry(ctx)
 	return r.limitSettings, err
@@ -90,7 +90,7 @@ func (s *Registry) readRegistry(ctx context.Context) (registrySnapshot, error) {
 	}
 	next.limitSettings = jobs.ResolveLimits(next.storedLimits)
 	for _, l := range next.limitSettings {
-		l.Fair = false
+		l.Fair, l.Defaults = false, jobs.KindDefaults{}
 		if !l.IsZero() {
 			next.limits = append(next.limits, l)
 		}

@@ -340,13 +340,20 @@ func (w *intakeWriter) updateNeeds(o *jobs.Order, r row) error {
 		return nil
 	}
 	t, found, err := w.tasks.get(r.n)
-	if err != nil || !found || t.Needs == o.Needs {
+	if err != nil || !found {
 		return err
 	}
-	if t.Group.Key != "" && o.Needs.Arch == jobs.NoArch { // no worker could lease the job, so it would block its group
+
+	needs := o.Needs
+	if o.OmitsTimeout && !o.Tags.IsOfRunner() { // the kind's default may have changed; a run's flags replace the old ones
+		needs.Timeout = t.Needs.Timeout
+	}
+	blocksGroup := t.Group.Key != "" && needs.Arch == jobs.NoArch // no worker could lease the job
+	if t.Needs == needs || blocksGroup {
 		return nil
 	}
-	t.Needs = o.Needs
+
+	t.Needs = needs
 	return w.tasks.saveAndReplicate(&t)
 }
 

@@ -42,7 +42,7 @@ func (c *Catalog) Limits(ctx context.Context) (jobs.KindLimits, error) {
 	return c.registry.Limits(ctx)
 }
 
-// LimitSettings returns what operators have set for each kind, including Fair.
+// LimitSettings returns what operators have set for each kind, including Fair and Defaults.
 func (c *Catalog) LimitSettings(ctx context.Context) ([]jobs.KindLimit, error) {
 	return c.registry.LimitSettings(ctx)
 }

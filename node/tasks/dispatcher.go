@@ -74,8 +74,16 @@ func newDispatcher(cfg *Config, catalog *Catalog, workers *Workers, peer *peerVi
 	return d
 }
 
-// Submit makes the jobs durable. See web.Tasks.
+// Submit applies the defaults of their kinds to the jobs, and makes them durable. See web.Tasks.
 func (d *Dispatcher) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
+	settings, err := d.registry.LimitSettings(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i := range batch {
+		jobs.DefaultsOf(settings, batch[i].Action.Kind).Apply(&batch[i])
+	}
+
 	if err := d.peer.checkRelease(batch); err != nil {
 		return nil, err
 	}
@@ -96,6 +104,7 @@ func (d *Dispatcher) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ac
 		return d.commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return d.commitOrders(ctx, batch) })
 	})
 	for i := range out {
+		out[i].Defaults = jobs.DefaultsOf(settings, batch[i].Action.Kind)
 		d.retryDispute(&out[i], batch[i].Group)
 	}
 	d.replaceAfterSubmit(ctx, batch, out)

@@ -14,7 +14,7 @@ import (
 // SetSchedule creates or replaces a schedule, which submits a job at the times of a cron expression. It
 // leaves an unchanged schedule alone, so an application may call it at every start. A client passes the
 // owner ""; if the nodes require tokens, an operator must pass the client that owns the schedule and its jobs.
-// The result's Warnings describe likely mistakes in the expression and the zone.
+// A negative Timeout means none, even if the kind has a default. The result's Warnings describe likely mistakes in the expression and the zone.
 func (c *Client) SetSchedule(ctx context.Context, owner, name string, spec api.ScheduleSpec) (api.Schedule, error) {
 	if err := checkScheduleName(name); err != nil {
 		return api.Schedule{}, err
@@ -24,7 +24,12 @@ func (c *Client) SetSchedule(ctx context.Context, owner, name string, spec api.S
 			return api.Schedule{}, jobs.Invalid("body", "args", "value_error.str", "argument %d is not UTF-8; send binary data as the input", i+1)
 		}
 	}
-	r := jsonRequest(http.MethodPut, schedulePath(name), spec)
+
+	body := struct {
+		api.ScheduleSpec
+		Timeout *float64 `json:"timeout,omitempty"`
+	}{spec, optional(spec.Timeout)}
+	r := jsonRequest(http.MethodPut, schedulePath(name), body)
 	r.query = ownerQuery(owner)
 	return fetchNewRouteJSON[api.Schedule](ctx, c, r)
 }

@@ -38,7 +38,7 @@ package client
 //
 // Every call passes through these:
 //
-//	client.go    the settings, the connections and the token
+//	client.go    the settings, the connections and the token; env.go reads the settings from the environment
 //	request.go   builds one request and reads its response (Client.do)
 //	failover.go  the one retry loop: which errors and statuses are retried, and the backoff
 //	hang.go      detects a node that accepts connections but does not respond
@@ -72,7 +72,7 @@ package client
 //	endedfeed.go  the feed of ended program jobs
 //	browse.go     searches, bulk actions and pauses
 //	logs.go       live logs
-//	limit.go      each kind's concurrency and rate
+//	limit.go      each kind's concurrency, rate and defaults
 //	programs.go   registered programs
 //	status.go     a node's status, the fleet and quarantines
 //

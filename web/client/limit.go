@@ -2,8 +2,8 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"net/http"
+	"strings"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -18,18 +18,40 @@ func (c *Client) Limit(ctx context.Context, kind string) (api.KindLimit, error) 
 	return limit, err
 }
 
-// SetLimit replaces all fields of a kind's limit, and returns the limit in effect. The zero limit
-// removes it. SetLimit requires operator rights and is idempotent.
+// SetLimit replaces a kind's Concurrency, Rate and Fair, and returns the limit in effect. A default that is nil or zero
+// keeps its value, and a negative one is removed. SetLimit requires operator rights and is idempotent.
 func (c *Client) SetLimit(ctx context.Context, kind string, limit api.KindLimit) (api.KindLimit, error) {
 	path := kindPath(kind, "limit")
-	if limit != (api.KindLimit{}) {
-		return fetchNewRouteJSON[api.KindLimit](ctx, c, jsonRequest(http.MethodPut, path, limit))
+	if limit == (api.KindLimit{}) {
+		return fetchNewRouteJSON[api.KindLimit](ctx, c, request{method: http.MethodDelete, path: path})
 	}
-	_, err := c.do(ctx, request{method: http.MethodDelete, path: path})
-	if isMissingRoute(err) {
-		err = fmt.Errorf("DELETE %s: %w", path, ErrOldNode)
+
+	body := limitJSON{KindLimit: limit}
+	if n := limit.DefaultRetries; n != nil {
+		body.DefaultRetries = nullIf(*n < 0, *n)
 	}
-	return limit, err
+	if d := limit.DefaultMaxBackoff; d != "" {
+		body.DefaultMaxBackoff = nullIf(strings.HasPrefix(d, "-"), d)
+	}
+	if d := limit.DefaultTimeout; d != 0 {
+		body.DefaultTimeout = nullIf(d < 0, d)
+	}
+	return fetchNewRouteJSON[api.KindLimit](ctx, c, jsonRequest(http.MethodPut, path, body))
+}
+
+// limitJSON is the body of a PUT. Its own fields hide the embedded fields of the same name.
+type limitJSON struct {
+	api.KindLimit
+	DefaultRetries    *any `json:"default_retries,omitempty"`
+	DefaultMaxBackoff *any `json:"default_max_backoff,omitempty"`
+	DefaultTimeout    *any `json:"default_timeout,omitempty"`
+}
+
+func nullIf(isNull bool, value any) *any {
+	if isNull {
+		value = nil
+	}
+	return &value
 }
 
 func kindPath(kind, resource string) string {

@@ -20,9 +20,9 @@ type Task struct {
 	Env      map[string]string
 	Input    Data       // standard input, from JSON, Bytes or File; nil means empty
 	Files    []TaskFile // attachments; Upload each first
-	Needs    Needs      // requirements on the worker's machine
+	Needs    Needs      // requirements on the worker's machine; a Timeout of 0 means the kind's default, -1 none
 	Priority int        // 0..jobs.MaxPriority
-	Retries  int        // retries after a failure; 0 means jobs.DefaultRetries, -1 none
+	Retries  int        // retries after a failure; 0 means the kind's default or else jobs.DefaultRetries, -1 none
 	Key      string     // idempotency key, of up to 255 visible ASCII characters; random if empty
 	Ack      jobs.Ack   // the durability required before the response
 
@@ -32,7 +32,7 @@ type Task struct {
 
 	Delay      time.Duration // the earliest start, from now; at most jobs.MaxDelay; negative means now
 	RunAt      time.Time     // the earliest start, instead of Delay
-	MaxBackoff time.Duration // the longest delay before a retry; 0 means jobs.DefaultMaxBackoff
+	MaxBackoff time.Duration // the longest delay before a retry; 0 means the kind's default or else jobs.DefaultMaxBackoff
 
 	// The jobs of a Group run one at a time, in the order in which they were acknowledged, or given to Batch.
 	Group string
@@ -74,10 +74,10 @@ func (t *Task) encode() ([]byte, error) {
 		Program:    t.Program,
 		Env:        t.Env,
 		Priority:   t.Priority,
-		Retries:    new(t.retries()),
+		Retries:    optional(t.Retries),
 		Cores:      nilIfZero(t.Needs.Cores),
 		Memory:     nilIfZero(t.Needs.Memory),
-		Timeout:    nilIfZero(t.Needs.Timeout.Seconds()),
+		Timeout:    optional(t.Needs.Timeout.Seconds()),
 		Arch:       t.Needs.Arch,
 		Run:        t.Run,
 		Label:      t.Label,
@@ -114,17 +114,15 @@ type taskJSON struct {
 	Iterations struct{} `json:"iterations,omitzero"` // never sent; only a hash job has it
 }
 
-func (t *Task) retries() int {
-	switch {
-	case t.Retries == 0:
-		return jobs.DefaultRetries
-	case t.Retries < 0:
-		return 0
+// optional returns the JSON member of an option that has a default: 0 omits it, and a negative value is sent as 0.
+func optional[T int | float64](v T) *T {
+	if v == 0 {
+		return nil
 	}
-	return t.Retries
+	return new(max(v, 0))
 }
 
-func nilIfZero[T int | int64 | float64](v T) *T {
+func nilIfZero[T int | int64](v T) *T {
 	if v == 0 {
 		return nil
 	}

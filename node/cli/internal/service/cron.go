@@ -93,17 +93,24 @@ func setSchedule(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		return term.Usagef("the private node runs only while a command uses it, and would miss slots; start a node with 'workmanager node'")
 	}
 
+	timeout, err := jobTimeoutOf(c)
+	if err != nil {
+		return err
+	}
+
 	spec := api.ScheduleSpec{
 		Cron: c.String("cron"), Zone: c.String("zone"), CatchUp: c.Duration("catch-up").String(), Overlap: c.Bool("overlap"),
 		Kind: c.String("kind"), Args: c.Generic("arg").(*term.FileNames).List, Label: c.String("label"),
-		Priority: c.Int("priority"), Retries: new(c.Int("retries")), Timeout: c.Duration("job-timeout").Seconds(),
+		Priority: c.Int("priority"), Timeout: timeout.Seconds(),
+	}
+	if c.IsSet("retries") {
+		spec.Retries = new(c.Int("retries"))
 	}
 	if c.IsSet("max-backoff") {
 		spec.MaxBackoff = c.Duration("max-backoff").String()
 	}
 
 	if c.NArg() == 2 {
-		var err error
 		spec.Data, err = readScheduleInput(ui.Stdin, c.Args().Get(1))
 		if err != nil {
 			return err

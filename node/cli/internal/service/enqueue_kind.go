@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -22,9 +23,9 @@ func programJobFlags() []cli.Flag {
 		&cli.StringFlag{Name: "group", Usage: "run the jobs of the group `KEY` one at a time, in order", DefaultText: "none", Category: term.GroupProgramJob},
 		&cli.BoolFlag{Name: "unique", Usage: "replace the waiting unique job of the group and kind; with --delay, a debounce", DisableDefaultText: true, Category: term.GroupProgramJob},
 		&cli.BoolFlag{Name: "parallel", Usage: "run at once, and make the other jobs of the group wait", DisableDefaultText: true, Category: term.GroupProgramJob},
-		&cli.IntFlag{Name: "retries", Usage: "retry a failed job `N` times", Value: jobs.DefaultRetries, Category: term.GroupProgramJob},
-		&cli.DurationFlag{Name: "max-backoff", Usage: "wait at most `DURATION` before a retry, up to 24h", DefaultText: "1m", Category: term.GroupProgramJob},
-		&cli.DurationFlag{Name: "job-timeout", Usage: "fail an attempt after `DURATION`", DefaultText: "never", Category: term.GroupProgramJob},
+		&cli.IntFlag{Name: "retries", Usage: "retry a failed job `N` times", DefaultText: "the kind's, or 2", Category: term.GroupProgramJob},
+		&cli.DurationFlag{Name: "max-backoff", Usage: "wait at most `DURATION` before a retry, up to 24h", DefaultText: "the kind's, or 1m", Category: term.GroupProgramJob},
+		&cli.DurationFlag{Name: "job-timeout", Usage: "fail an attempt after `DURATION`; 0 means never", DefaultText: "the kind's, or never", Category: term.GroupProgramJob},
 		&cli.StringFlag{Name: "name", Usage: "`NAME` of the job in lists", DefaultText: "the file's name", Category: term.GroupProgramJob},
 		&cli.StringFlag{Name: "label", Usage: "label the jobs with `TEXT`, for filters", Category: term.GroupProgramJob},
 		&cli.GenericFlag{Name: "arg", Usage: "pass `ARGUMENT` to the job; may be repeated", Value: &term.FileNames{}, Category: term.GroupProgramJob},
@@ -63,23 +64,24 @@ func programSubmitter(c *cli.Context) (submitFunc, error) {
 		}
 	}
 
+	timeout, err := jobTimeoutOf(c)
+	if err != nil {
+		return nil, err
+	}
+
 	task := client.Task{
 		Kind: c.String("kind"), Name: c.String("name"), Label: c.String("label"), Args: c.Generic("arg").(*term.FileNames).List,
-		Priority: c.Int("priority"), Retries: c.Int("retries"), Needs: client.Needs{Timeout: c.Duration("job-timeout")},
+		Priority: c.Int("priority"), Retries: clientOption(c, "retries", c.Int), Needs: client.Needs{Timeout: timeout},
 		Delay: c.Duration("delay"), MaxBackoff: c.Duration("max-backoff"),
 		Group: c.String("group"), Unique: c.Bool("unique"), Parallel: c.Bool("parallel"),
 	}
 	if err := jobs.CheckKind("flag", task.Kind); err != nil {
 		return nil, term.Usagef("%w", err)
 	}
-	if task.Retries == 0 {
-		task.Retries = -1 // 0 would mean the default
-	}
 
 	if err := checkGroupFlags(c); err != nil {
 		return nil, err
 	}
-	var err error
 	if task.RunAt, err = runAtOf(c); err != nil {
 		return nil, err
 	}
@@ -95,6 +97,21 @@ func programSubmitter(c *cli.Context) (submitFunc, error) {
 		}
 		return cl.Submit(ctx, t)
 	}, nil
+}
+
+// clientOption returns the value of a flag as the client takes it: -1 for a given 0, since 0 means the kind's default.
+func clientOption[T int | time.Duration](c *cli.Context, name string, get func(name string) T) T {
+	if c.IsSet(name) && get(name) == 0 {
+		return -1
+	}
+	return get(name)
+}
+
+func jobTimeoutOf(c *cli.Context) (time.Duration, error) {
+	if d := c.Duration("job-timeout"); d < 0 {
+		return 0, term.Usagef("--job-timeout %v is negative; give 0 for no timeout", d)
+	}
+	return clientOption(c, "job-timeout", c.Duration), nil
 }
 
 func checkGroupFlags(c *cli.Context) error {

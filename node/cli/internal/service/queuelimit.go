@@ -3,23 +3,28 @@ package service
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/display"
 	"workmanager/web/api"
 	"workmanager/web/client"
+	"workmanager/web/timetext"
 )
 
 func limitCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 	return &cli.Command{
-		Name: "limit", Usage: "show or change how many jobs of a kind run at once, how fast they start, and in what order",
+		Name: "limit", Usage: "show or change a kind's limits, the order of its jobs, and their default retries and timeout",
 		Description: "A limit applies over all workers and both nodes, and survives restarts. In a partition\n" +
 			"each node applies the whole limit, so up to twice as many jobs may run: a concurrency\n" +
 			"of 1 is not a lock.\n\n" +
 			"With --fair, the labels of the kind's jobs take turns within each priority.\n\n" +
+			"A default applies to each new job whose submit or schedule omits that option.\n\n" +
 			"A flag that is not given keeps its value, and with only --kind the limit is shown.\n" +
 			"Changing a limit requires the operator role.\n\n" +
 			"  workmanager queue limit --kind mail --concurrency 4 --rate 100/1m",
@@ -28,7 +33,10 @@ func limitCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 			&cli.IntFlag{Name: "concurrency", Usage: "run at most `N` jobs at once; 0 removes this limit", DefaultText: "unchanged", Category: term.GroupKindLimit},
 			&cli.StringFlag{Name: "rate", Usage: "start at most `COUNT/PERIOD` attempts, such as 100/1m; 0 removes this limit", DefaultText: "unchanged", Category: term.GroupKindLimit},
 			&cli.BoolFlag{Name: "fair", Usage: "let labels take turns; --fair=false ends this", DefaultText: "unchanged", Category: term.GroupKindLimit},
-			&cli.BoolFlag{Name: "clear", Usage: "remove both limits and --fair", DisableDefaultText: true, Category: term.GroupKindLimit},
+			&cli.StringFlag{Name: "default-retries", Usage: "retry a failed job `N` times; unset removes this default", DefaultText: "unchanged", Category: term.GroupKindLimit},
+			&cli.StringFlag{Name: "default-max-backoff", Usage: "wait at most `DURATION` before a retry; unset removes this default", DefaultText: "unchanged", Category: term.GroupKindLimit},
+			&cli.StringFlag{Name: "default-timeout", Usage: "fail an attempt after `DURATION`; unset removes this default", DefaultText: "unchanged", Category: term.GroupKindLimit},
+			&cli.BoolFlag{Name: "clear", Usage: "remove both limits and --fair, but no default", DisableDefaultText: true, Category: term.GroupKindLimit},
 			term.NodeFlag(), term.DocumentFlag(),
 		},
 		Action: term.WithoutArgs(clientAction(ui, private, queueLimit)),
@@ -49,10 +57,15 @@ func queueLimit(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		return term.Usagef("%w", err)
 	}
 
+	defaults, err := parseDefaultFlags(c)
+	if err != nil {
+		return err
+	}
+
 	cl := term.SelectedClient(c, private)
 	defer cl.Close()
 
-	limit, err := applyLimitFlags(c, cl, kind)
+	limit, err := applyLimitFlags(c, cl, kind, defaults)
 	if err != nil {
 		return err
 	}
@@ -72,7 +85,56 @@ func queueLimit(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if limit.Fair {
 		fair = "yes"
 	}
-	return term.PrintTable(ui.Stdout, []string{"KIND", "CONCURRENCY", "RATE", "FAIR"}, [][]any{{kind, concurrency, cmp.Or(limit.Rate, "unlimited"), fair}})
+	head := []string{"KIND", "CONCURRENCY", "RATE", "FAIR", "DEFAULTS"}
+	return term.PrintTable(ui.Stdout, head, [][]any{{kind, concurrency, cmp.Or(limit.Rate, "unlimited"), fair, describeDefaults(limit)}})
+}
+
+func describeDefaults(limit api.KindLimit) string {
+	var parts []string
+	if limit.DefaultRetries != nil {
+		parts = append(parts, fmt.Sprint("retries ", *limit.DefaultRetries))
+	}
+	if limit.DefaultMaxBackoff != "" {
+		parts = append(parts, "max backoff "+limit.DefaultMaxBackoff)
+	}
+	if limit.DefaultTimeout > 0 {
+		parts = append(parts, fmt.Sprint("timeout ", display.Seconds(limit.DefaultTimeout)))
+	}
+	return cmp.Or(strings.Join(parts, ", "), "none")
+}
+
+// parseDefaultFlags returns a limit that has only the given defaults, in the form that client.SetLimit takes.
+func parseDefaultFlags(c *cli.Context) (limit api.KindLimit, _ error) {
+	const unset = "unset"
+	if text := c.String("default-retries"); text == unset {
+		limit.DefaultRetries = new(-1)
+	} else if c.IsSet("default-retries") {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 0 || n > jobs.MaxRetries {
+			return limit, term.Usagef("invalid --default-retries %q; give a number from 0 to %d, or unset", text, jobs.MaxRetries)
+		}
+		limit.DefaultRetries = &n
+	}
+
+	duration := func(name string, most time.Duration) (time.Duration, error) {
+		text := c.String(name)
+		if text == unset {
+			return -1, nil
+		}
+		d, ok := timetext.ParseDuration(text, most)
+		if c.IsSet(name) && (!ok || d < time.Millisecond || d > most) {
+			return 0, term.Usagef("invalid --%s %q; give a duration from 1ms to %.0fh, such as 10m, or unset", name, text, most.Hours())
+		}
+		return d, nil
+	}
+	maxBackoff, backoffErr := duration("default-max-backoff", jobs.MaxRetryDelay)
+	timeout, timeoutErr := duration("default-timeout", jobs.MaxTimeout)
+
+	limit.DefaultTimeout = timeout.Seconds()
+	if maxBackoff != 0 {
+		limit.DefaultMaxBackoff = maxBackoff.String()
+	}
+	return limit, cmp.Or(backoffErr, timeoutErr)
 }
 
 // setsLimit reports whether a flag sets a field of the limit.
@@ -80,17 +142,21 @@ func setsLimit(c *cli.Context) bool {
 	return c.IsSet("concurrency") || c.IsSet("rate") || c.IsSet("fair")
 }
 
-// applyLimitFlags changes the limit of a kind according to the flags, and returns the limit in effect.
-func applyLimitFlags(c *cli.Context, cl *client.Client, kind string) (api.KindLimit, error) {
+// applyLimitFlags changes the limit of a kind according to the flags, and returns the limit in effect. defaults is the
+// result of parseDefaultFlags.
+func applyLimitFlags(c *cli.Context, cl *client.Client, kind string, defaults api.KindLimit) (api.KindLimit, error) {
 	if c.Bool("clear") {
-		return cl.SetLimit(c.Context, kind, api.KindLimit{})
+		return cl.SetLimit(c.Context, kind, defaults)
 	}
 
-	limit, err := cl.Limit(c.Context, kind)
-	if err != nil || !setsLimit(c) {
-		return limit, err
+	old, err := cl.Limit(c.Context, kind)
+	isChange := setsLimit(c) || defaults != api.KindLimit{}
+	if err != nil || !isChange {
+		return old, err
 	}
 
+	limit := defaults
+	limit.Concurrency, limit.Rate, limit.Fair = old.Concurrency, old.Rate, old.Fair
 	if c.IsSet("concurrency") {
 		limit.Concurrency = c.Int("concurrency")
 	}

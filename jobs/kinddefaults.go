@@ -1,0 +1,78 @@
+package jobs
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// KindDefaults are the options that an operator has set for the jobs of a kind that omit them. A zero field sets nothing.
+type KindDefaults struct {
+	Retries    *int
+	MaxBackoff time.Duration
+	Timeout    time.Duration
+}
+
+// DefaultsOf returns the defaults for the jobs of a kind, given limits that are sorted by kind. NAME@VERSION gets
+// from NAME each default that it lacks.
+func DefaultsOf(limits []KindLimit, kind string) (d KindDefaults) {
+	name, _, _ := strings.Cut(kind, "@")
+	for _, k := range [...]string{kind, name} {
+		i, found := slices.BinarySearchFunc(limits, k, func(l KindLimit, k string) int { return strings.Compare(l.Kind, k) })
+		if found {
+			own := limits[i].Defaults
+			d = KindDefaults{cmp.Or(d.Retries, own.Retries), cmp.Or(d.MaxBackoff, own.MaxBackoff), cmp.Or(d.Timeout, own.Timeout)}
+		}
+	}
+	return d
+}
+
+// Apply sets the options that o omits. A job that no worker can lease, such as a local job of a run, stays as it is.
+func (d KindDefaults) Apply(o *Order) {
+	if o.Needs.Arch == NoArch {
+		return
+	}
+
+	if o.OmitsRetries && d.Retries != nil {
+		o.Retries = *d.Retries
+	}
+	if o.OmitsTimeout {
+		o.Needs.Timeout = d.Timeout
+	}
+	o.MaxBackoff = cmp.Or(o.MaxBackoff, d.MaxBackoff)
+}
+
+// encode returns the defaults as arguments of a stored limit. Releases before 0.18.0 ignore them.
+func (d KindDefaults) encode() (args []Arg) {
+	if d.Retries != nil {
+		args = append(args, Arg("retries="+strconv.Itoa(*d.Retries)))
+	}
+	if d.MaxBackoff > 0 {
+		args = append(args, Arg("max_backoff="+d.MaxBackoff.String()))
+	}
+	if d.Timeout > 0 {
+		args = append(args, Arg("timeout="+d.Timeout.String()))
+	}
+	return args
+}
+
+// decode is the inverse of encode. It ignores other arguments.
+func (d *KindDefaults) decode(args []Arg) (err error) {
+	for _, arg := range args {
+		switch name, value, _ := strings.Cut(string(arg), "="); name {
+		case "retries":
+			d.Retries = new(int)
+			*d.Retries, err = strconv.Atoi(value)
+		case "max_backoff":
+			d.MaxBackoff, err = time.ParseDuration(value)
+		case "timeout":
+			d.Timeout, err = time.ParseDuration(value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
