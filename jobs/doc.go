@@ -63,7 +63,7 @@
 //     failed < cancelled < completed, on one node and in every [Merge] of rows
 //     with as many retries. Cancelled and completed are final.
 //   - J2: a completed job has its value, a failed one its reason, and no other
-//     job has either; a purged one has neither v1, value nor checkpoint.
+//     job has either; a purged one has no v1, value, reason or checkpoint.
 //   - J3: v1, iterations and owner of a job never change.
 //   - J4: at one node at most one worker holds the lease of a job.
 //   - J5: a value once shown remains the value of that job, unless recomputing

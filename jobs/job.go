@@ -50,7 +50,7 @@ type Job struct {
 
 	Rank     Rank
 	Result   Value  // the value of a completed job, until it is purged
-	Err      string // why a failed job failed
+	Err      string // why a failed job failed, until it is purged
 	Verified bool   // the result was recomputed after an integrity alarm
 	DoneAt   time.Time
 	Pulled   bool // a consuming pull has returned the result

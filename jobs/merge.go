@@ -18,7 +18,7 @@ import (
 //   - a final rank: completed over cancelled, and both over all else. Of rows
 //     that may still change, the later retry, and then failed over open;
 //   - at equal rank, the row with a verified result, then the bytewise smaller
-//     result, then the row whose output has expired, then the earlier end;
+//     result, then the row whose output has expired, then the smaller error, then the earlier end;
 //   - for the same work, the row with more restarts (rollbacks), which also
 //     supplies the checkpoint and the kept checkpoints;
 //   - the checkpoint of an open job: only rows with the most retries and the most

@@ -230,7 +230,7 @@ func valid(j jobs.Job) string {
 		return "J2: a purged job has kept checkpoints"
 	case j.Rungs.Len() > int(j.Keep):
 		return "more checkpoints than the job keeps"
-	case (j.Err != "") != (j.Rank == jobs.Failed):
+	case (j.Err != "") != (j.Rank == jobs.Failed && !j.Purged):
 		return "J2: only a failed job has a reason"
 	case (j.Result != zero) != (j.Rank == jobs.Completed && !j.Purged):
 		return "J2: only a completed job has a value"

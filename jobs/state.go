@@ -229,13 +229,13 @@ func (j Job) Lose(now time.Time) (Job, bool) {
 	return j, true
 }
 
-// Purge erases v1, value and checkpoints; an open job becomes cancelled first.
+// Purge erases v1, value, error and checkpoints; an open job becomes cancelled first.
 func (j Job) Purge(now time.Time) (Job, bool) {
-	if j.Purged {
+	if j.Purged && j.Err == "" { // a purge by 0.17.0 has kept the error
 		return j, false
 	}
 	j, _ = j.Cancel(now)
-	j.V1, j.Result, j.Checkpoint = Value{}, Value{}, Progress{}
+	j.V1, j.Result, j.Err, j.Checkpoint = Value{}, Value{}, "", Progress{}
 	j.Keep, j.Rungs, j.ResumedFrom, j.Restarts, j.Retries = 0, "", 0, 0, 0
 	j.Verified, j.Missing, j.Expired, j.Purged = false, false, false, true
 	return j, true

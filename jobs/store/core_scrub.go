@@ -156,6 +156,9 @@ func DeferScrub(ctx context.Context) context.Context {
 // IsScrubDeferred reports whether ctx comes from DeferScrub.
 func IsScrubDeferred(ctx context.Context) bool { return ctx.Value(deferScrubKey{}) != nil }
 
+// LastPurge returns a number that changes with each purge. What was read before it changed may have been erased.
+func (s *JobTable) LastPurge() int64 { return s.purged.Load() }
+
 // hasPurge reports whether one of the effects was a purge.
 func hasPurge(effects []Effect) bool {
 	for _, e := range effects {

@@ -39,6 +39,10 @@ func (s *JobTable) Failures(ctx context.Context, limit int) ([]FailureGroup, int
 		var f failure
 		var name string
 		err := r.Scan(&f.err, &name, &f.at, &f.id)
+		if f.err == "" { // the job was purged
+			return err
+		}
+
 		f.key = jobs.ErrorKey(f.err, name)
 		jobsByKey[f.key]++
 		failures = append(failures, f)

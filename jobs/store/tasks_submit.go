@@ -27,7 +27,11 @@ func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff
 		}
 	}
 	if full := s.disk.usage().Full; full != nil {
-		return s.outcomesWhenFull(ctx, rows, full)
+		out, err := s.outcomesWhenFull(ctx, rows, full)
+		for i := range out {
+			refusePurged(&batch[i], &out[i])
+		}
+		return out, err
 	}
 
 	valid := make([]submission, 0, len(batch))
@@ -210,6 +214,7 @@ func (w *intakeWriter) submitDuplicate(o *jobs.Order, j jobs.Job, action []byte)
 	}
 
 	out = duplicateOutcome(old, &j)
+	refusePurged(o, &out)
 	if out.Err == nil {
 		err = errors.Join(w.updateNeeds(o, old), w.refs.keepInputs(old, uploadsOf(o), false))
 	}
@@ -217,6 +222,15 @@ func (w *intakeWriter) submitDuplicate(o *jobs.Order, j jobs.Job, action []byte)
 		out.Ticket, err = w.leases.leaseTo(o, old)
 	}
 	return out, true, err
+}
+
+// refusePurged turns the outcome of a repeated key into a conflict if its job was purged, since the order may be new work.
+// The runner gets the job, because under --key it must know that the job has run.
+func refusePurged(o *jobs.Order, out *jobs.Outcome) {
+	if out.Existed && out.Job.Purged && !o.Tags.IsOfRunner() {
+		out.Existed = false
+		out.Err = jobs.Errorf(jobs.CodeConflict, "this Idempotency-Key was already used for job %s, which was purged; use a new key for new work", out.Job.ID)
+	}
 }
 
 // submitParked is submit for a job that has a parked version or has lost its input. If done is
