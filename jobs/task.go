@@ -204,6 +204,8 @@ type Order struct {
 	InSequence bool
 	// OmitsRetries and OmitsTimeout mean that the submitter has left the option out, so that KindDefaults may replace it.
 	OmitsRetries, OmitsTimeout bool
+	// Parent replaces the context's parent (see WithParent), unless it is zero. It is not stored.
+	Parent ID
 
 	// If TTL is not 0, the job is leased on submission to Worker, the submitter. An existing job is
 	// leased too, unless ended or leased to another worker.

@@ -189,7 +189,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 			routes[i].handler = withSpotNotices(r.handler, cfg.ReportSpotNotice)
 		}
 		if r.roles == users {
-			routes[i].handler = withFollowUps(r.handler)
+			routes[i].handler = withFollowUps(withParent(r.handler))
 		}
 	}
 	return routes

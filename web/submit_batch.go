@@ -85,6 +85,7 @@ type batchRequest struct {
 	ttl    time.Duration
 	memory *admission.Allowance
 
+	parents     []jobs.ID   // by line, from api.HeaderParent; only with jobs=true
 	sawDiskFull atomic.Bool // a line was refused for lack of space; see closeIfDiskFull
 }
 
@@ -399,6 +400,9 @@ func (b *batchRequest) parseLine(c *chunk, reader *lineReader, line int64, text 
 		}
 		if l.isProgram {
 			l.Worker, l.TTL = b.worker, b.ttl
+			if line <= int64(len(b.parents)) {
+				l.Parent = b.parents[line-1]
+			}
 			if err = b.s.prepareProgramJob(b.ctx, &l); err == nil {
 				c.orders = append(c.orders, l.Order)
 			} else {

@@ -31,6 +31,9 @@ func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if b.parents, err = readParents(r); err != nil {
+		return err
+	}
 	c, err := b.parseChunk(body)
 	if err != nil {
 		return err

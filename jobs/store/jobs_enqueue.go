@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"workmanager/jobs"
-	"workmanager/jobs/space"
 )
 
 // Enqueue commits the jobs and returns the outcomes in order. A job that comes with a cached result is
@@ -21,9 +20,14 @@ func (s *JobTable) Enqueue(ctx context.Context, batch []jobs.Job) ([]jobs.Outcom
 	out := make([]jobs.Outcome, len(batch))
 	var refused error
 	var over []int // indexes of the jobs beyond their owner's share
-	share, p := s.opt.Limits.ClientShare(), space.PurposeOf(ctx)
-	err := s.do(ctx, &op{rows: len(batch), kind: opEnqueue, apply: func(w *writer) error {
-		refused, over = nil, over[:0]
+	by := submitterOf(ctx, jobs.ID{})
+	share, p := s.opt.Limits.ClientShare(), by.purpose
+	err := s.do(ctx, &op{rows: len(batch), kind: opEnqueue, apply: func(w *writer) (err error) {
+		over = over[:0]
+		if refused, err = w.intake.checkParent(by, "", ""); refused != nil || err != nil {
+			return err
+		}
+
 		open := w.counts.open() + int64(len(w.intake.newJobs))
 		if limit := s.opt.Limits.OpenJobs; open+int64(len(batch)) > p.JobLimit(limit) {
 			refused = jobs.Errorf(jobs.CodeBusy, "the limit of open jobs is %d, with %d open and %d new: try again when some have ended, or raise --max-open-jobs",

@@ -10,7 +10,6 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
-	"workmanager/jobs/space"
 	"workmanager/jobs/store/dbtest"
 )
 
@@ -138,7 +137,7 @@ func TestTallyCache_forgetsARolledBackOrDeletedTally(t *testing.T) {
 			j, action, err := order.Job()
 			jobstest.Check(f.t, err)
 			_ = f.write(t.Context(), 1, func(w *writer) error { // fails on purpose
-				jobstest.Must(w.intake.submit(&order, j, action, space.NewJob))
+				jobstest.Must(w.intake.submit(&order, j, action, submitter{}))
 				return fmt.Errorf("a later write fails")
 			})
 		},

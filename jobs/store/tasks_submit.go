@@ -37,7 +37,7 @@ func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff
 	valid := make([]submission, 0, len(batch))
 	for i := range batch {
 		if out[i].Err == nil {
-			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i], purpose: space.PurposeOf(ctx), handOff: h})
+			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i], by: submitterOf(ctx, batch[i].Parent), handOff: h})
 		}
 	}
 	linkSequences(valid, batch, out)
@@ -87,7 +87,7 @@ type submission struct {
 	action []byte
 	out    *jobs.Outcome
 
-	purpose  space.Purpose
+	by       submitter
 	previous *jobs.Outcome // see linkSequences
 	handOff  *HandOff      // may be nil
 }
@@ -109,7 +109,7 @@ func (w *intakeWriter) submitPending() error {
 				*s.out = jobs.Outcome{Job: *s.job, Err: jobs.ErrEarlierRefused(s.order.Group.Key)}
 				continue
 			}
-			*s.out, err = w.submit(s.order, *s.job, s.action, s.purpose)
+			*s.out, err = w.submit(s.order, *s.job, s.action, s.by)
 			if err != nil {
 				return err
 			}
@@ -124,7 +124,7 @@ func (w *intakeWriter) submitPending() error {
 func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 	rows := make([]row, len(group))
 	for i, s := range group {
-		if s.followsRefusal() || w.parked.has(s.job.ID) || w.counts.checkOpenLimits(s.job.Owner, s.purpose) != nil {
+		if s.followsRefusal() || w.parked.has(s.job.ID) || w.counts.checkOpenLimits(s.job.Owner, s.by.purpose) != nil {
 			return 0, nil
 		}
 		rows[i].job = s.job.Born(w.opt.Node, w.rows.stamp(), nil)
@@ -135,7 +135,7 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 	}
 
 	for i, s := range group {
-		refusal, err := w.checkLimits(s.order, s.job, s.purpose)
+		refusal, err := w.checkNew(s.order, s.job, s.by)
 		if err != nil {
 			return i, err
 		}
@@ -153,14 +153,14 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 }
 
 // submit stores a program job.
-func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, p space.Purpose) (jobs.Outcome, error) {
+func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, by submitter) (jobs.Outcome, error) {
 	if w.parked.has(j.ID) {
 		if out, done, err := w.submitDuplicate(o, j, action); done || err != nil {
 			return out, err
 		}
 	}
 
-	refusal, err := w.checkLimits(o, &j, p)
+	refusal, err := w.checkNew(o, &j, by)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -180,6 +180,15 @@ func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, p space.
 		return out, err
 	}
 	return jobs.Outcome{Job: j, Err: refusal}, nil
+}
+
+// checkNew returns a refusal if a new job's parent forbids it, or if it would exceed a limit.
+func (w *intakeWriter) checkNew(o *jobs.Order, j *jobs.Job, by submitter) (refusal, err error) {
+	refusal, err = w.checkParent(by, j.Owner, o.Group.Key)
+	if refusal != nil || err != nil {
+		return refusal, err
+	}
+	return w.checkLimits(o, j, by.purpose)
 }
 
 // checkLimits returns an error if a new job would exceed a limit.

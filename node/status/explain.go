@@ -80,6 +80,10 @@ func explainEnd(e *api.Explanation, v jobs.View) {
 	took := v.DoneAt.Sub(v.CreatedAt)
 	switch v.Rank {
 	case jobs.Failed:
+		if v.Purged {
+			e.Text = "Failed, and purged with its error."
+			return
+		}
 		e.Text = "Failed: " + strings.TrimSuffix(v.Err, ".") + "."
 		addReason(e, "%s made. Retry the job once the cause is fixed: the ID stays valid, and pending waits continue.", jobs.Plural(v.Attempts, "attempt"))
 	case jobs.Cancelled:

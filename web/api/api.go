@@ -23,6 +23,8 @@ const (
 
 	// HeaderFollowUp is "true" in a submit or an upload by a running job, which may then pass the limits a little.
 	HeaderFollowUp = "Workmanager-Follow-Up"
+	// HeaderParent is the ID of the job whose handler submits. A batch with jobs=true may instead list one for each line.
+	HeaderParent = "Workmanager-Parent"
 
 	// HeaderStale is "true" in every response of a node that cannot store its peer's changes, so that its jobs may be out
 	// of date. It is "catching-up", except in a 503, once a node has been catching up for a second beside a peer that serves.

@@ -168,6 +168,16 @@ func (c *Client) Act(ctx context.Context, req api.ActionRequest, progress func(a
 	return a, err
 }
 
+// PurgeLabel cancels and erases the jobs that have a label, and returns their number. A running handler may submit more
+// meanwhile, so repeat the call until it returns 0. It refuses an empty label, which in a filter would match every job.
+func (c *Client) PurgeLabel(ctx context.Context, label string) (int64, error) {
+	if label == "" {
+		return 0, jobs.Invalid("body", "label", "value_error.missing", "is empty; give the label of the jobs to purge")
+	}
+	a, err := c.Act(ctx, api.ActionRequest{Do: api.DoPurge, Filter: &api.JobFilter{Label: label}}, nil)
+	return a.Changed, err
+}
+
 // Pause stops the leasing of jobs of the given kind, or of all jobs if kind is empty, and returns the
 // active pauses. Pause requires operator rights and is idempotent.
 func (c *Client) Pause(ctx context.Context, kind, reason string) (api.PauseList, error) {

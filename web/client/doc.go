@@ -58,7 +58,7 @@ package client
 //	submit.go   one program job (Submit, Run), and its attached files (Upload)
 //	enqueue.go  one hash job
 //	batch.go    a stream of jobs of both types
-//	followup.go marks the first submits of a handler as follow-ups
+//	followup.go names a handler's job in its submits, and marks the first as follow-ups
 //	data.go     sources of a job's data
 //	json.go     typed inputs and handlers; kind.go ties their types to a kind's name
 //	cron.go     schedules

@@ -57,6 +57,9 @@ func (r *request) build(ctx context.Context, node *url.URL, credential string, b
 	if r.isFollowUp {
 		req.Header.Set(api.HeaderFollowUp, "true")
 	}
+	if f := followUpsOf(ctx); f != nil { // only a submit heeds it
+		req.Header.Set(api.HeaderParent, f.job.String())
+	}
 	if workloop.HasSpotNotice(ctx) {
 		req.Header.Set(workloop.HeaderSpotNotice, "true")
 	}

@@ -38,6 +38,7 @@ const (
 // [JSONHandler] makes a Handler from a function with typed arguments.
 //
 // The first ten jobs that a handler submits with ctx are follow-ups, which a node accepts a little beyond its limits.
+// Once its job is purged, its submits fail with jobs.CodeParentEnded, as do those to its group once it is cancelled.
 type Handler func(ctx context.Context, input io.Reader, job Leased) (output io.Reader, err error)
 
 // ServeOptions configures Serve. The zero value is valid.

@@ -384,7 +384,7 @@ func runToSpool(ctx context.Context, input *spool, job Leased, do func(context.C
 	}
 	defer in.Close()
 
-	ctx, endFollowUps := withFollowUps(ctx)
+	ctx, endFollowUps := withFollowUps(ctx, job.ID)
 	defer endFollowUps()
 	out, err := do(ctx, in, job)
 	if err != nil {
