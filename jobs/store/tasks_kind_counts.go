@@ -24,7 +24,8 @@ type kindCounts struct {
 
 	paused, scheduled, held int64 // the open jobs in these phases; paused means waiting for a retry, or snoozed
 
-	ended jobs.AttemptStats // statistics of ended attempts, kept in memory only
+	ended  jobs.AttemptStats  // statistics of ended attempts, kept in memory only
+	streak jobs.FailureStreak // kept in memory only; see loadStreaks
 
 	owner string // owner of the first job; the kind counts against this owner's share of maxKinds
 }
@@ -102,6 +103,9 @@ func (w *kindWriter) count(old, updated *jobs.Job) {
 			c.owner = updated.Owner
 		}
 		*c.of(updated.Rank)++
+		if old.Rank != updated.Rank {
+			c.streak = c.streak.Add(updated)
+		}
 	}
 }
 
@@ -194,14 +198,39 @@ func (w *kindWriter) load(ctx context.Context) error {
 	if err != nil {
 		return wrap("count the open program jobs", err)
 	}
-	return wrap("read the job counts of kinds", sqlrows.Each(ctx, w.db.conn.QueryContext, "SELECT kind, failed, cancelled, completed, runs, seconds, paused, scheduled, owner, held FROM kinds", func(r scanner) error {
+
+	err = sqlrows.Each(ctx, w.db.conn.QueryContext, "SELECT kind, failed, cancelled, completed, runs, seconds, paused, scheduled, owner, held FROM kinds", func(r scanner) error {
 		var kind string
 		var c kindCounts
 		err := r.Scan(&kind, &c.Failed, &c.Cancelled, &c.Completed, &c.attempts, &c.seconds, &c.paused, &c.scheduled, &c.owner, &c.held)
 		c.Open = open[kind]
 		w.byKind[kind] = &c
 		return err
-	}))
+	})
+	if err == nil {
+		err = w.loadStreaks(ctx)
+	}
+	return wrap("read the job counts of kinds", err)
+}
+
+const lastEndedSQL = `
+SELECT * FROM (SELECT id, kind, rank, done_at, rseq FROM jobs WHERE rseq IS NOT NULL ORDER BY rseq DESC LIMIT 1000) ORDER BY rseq`
+
+// loadStreaks rebuilds the kinds' streaks of failures from the jobs that ended last.
+func (w *kindWriter) loadStreaks(ctx context.Context) error {
+	return sqlrows.Each(ctx, w.db.conn.QueryContext, lastEndedSQL, func(r scanner) error {
+		var j jobs.Job
+		var kind sql.NullString
+		var id []byte
+		var doneAt, rseq int64
+		err := r.Scan(&id, &kind, &j.Rank, &doneAt, &rseq)
+		if c := w.byKind[kind.String]; c != nil && err == nil {
+			copy(j.ID[:], id)
+			j.DoneAt = fromMicros(doneAt)
+			c.streak = c.streak.Add(&j)
+		}
+		return err
+	})
 }
 
 func leasedKindsSQL(sel *selection) string {

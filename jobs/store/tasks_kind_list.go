@@ -14,10 +14,11 @@ import (
 type kindList struct {
 	isLoaded bool // only the writer uses it
 
-	mu     sync.RWMutex // guards the rest against readers; the writer alone changes it
-	open   int64        // the open jobs of all kinds, including registry entries
-	sorted []jobs.KindCount
-	lost   int64 // the lost attempts of all kinds, including those that no longer have jobs
+	mu      sync.RWMutex // guards the rest against readers; the writer alone changes it
+	open    int64        // the open jobs of all kinds, including registry entries
+	sorted  []jobs.KindCount
+	streaks map[string]jobs.FailureStreak // only those of the full length
+	lost    int64                         // the lost attempts of all kinds, including those that no longer have jobs
 }
 
 // find is called with l.mu held.
@@ -34,6 +35,12 @@ func (l *kindList) set(kind string, c *kindCounts) {
 	if c.attempts > 0 {
 		k.Seconds = c.seconds / float64(c.attempts)
 	}
+
+	delete(l.streaks, kind)
+	if len(c.streak.Jobs) == jobs.FailingJobs && c.Total() > 0 {
+		l.streaks[kind] = c.streak
+	}
+
 	i, isListed := l.find(kind)
 	switch hasJobs := c.Total() > 0; {
 	case hasJobs && isListed:
@@ -58,6 +65,7 @@ func (w *kindWriter) commit() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.isLoaded {
+		l.streaks = map[string]jobs.FailureStreak{}
 		for _, kind := range slices.Sorted(maps.Keys(w.byKind)) {
 			w.publishKind(kind, 0)
 		}
@@ -126,6 +134,14 @@ func (s *core) Kind(kind string) jobs.KindCount {
 		return l.sorted[i]
 	}
 	return jobs.KindCount{Kind: kind}
+}
+
+// FailureStreaks returns the streaks that have jobs.FailingJobs jobs, by kind, as of the last commit.
+func (s *TaskTable) FailureStreaks() map[string]jobs.FailureStreak {
+	l := &s.kindList
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return maps.Clone(l.streaks)
 }
 
 // LostAttempts returns how many leases of program jobs have expired at this node since the store was opened.

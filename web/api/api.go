@@ -445,6 +445,8 @@ type Status struct {
 	ProgramConflicts []string `json:"program_conflicts,omitempty"`
 	// FailingSchedules lists the schedules that are failing. The list may be up to 10 s out of date.
 	FailingSchedules []FailingSchedule `json:"failing_schedules,omitempty"`
+	// FailingKinds lists up to five kinds whose latest jobs have all failed.
+	FailingKinds []FailingKind `json:"failing_kinds,omitempty"`
 	// NoHashWorkerSince is when this node first saw open hash jobs without a worker. It is nil if there is a worker
 	// or no such job, and before 0.12.0.
 	NoHashWorkerSince *time.Time `json:"no_hash_worker_since,omitempty"`

@@ -43,6 +43,7 @@ var alertOf = map[string]string{
 	"fleet_paused":     "WorkmanagerFleetPaused",
 	"stranded":         "WorkmanagerLaunchesRefused WorkmanagerKindUnserved WorkmanagerStalled",
 	"spot_denied":      "none: the jobs run, and the budget bounds their cost",
+	"kind_failing":     "WorkmanagerJobsFail",
 	"unserved":         "WorkmanagerKindUnserved",
 	"queue_old":        "WorkmanagerQueueOld",
 	"set_aside":        "none: other workers take the jobs",
@@ -121,6 +122,8 @@ func TestProblems_verdictOfEachInterface(t *testing.T) {
 		{"unserved", `"all_kinds":{"unserved":1,"unserved_since":"2000-01-01T10:00:00Z"}`,
 			"unserved", "WARNING", same},
 		{"old job", `"oldest_queued_at":"2000-01-01T10:00:00Z"`, "queue_old", "WARNING", same},
+		{"failing kind", `"failing_kinds":[{"kind":"mail","error":"panic"}]`, "kind_failing", "OK", "WARNING status dashboard"},
+		{"failing kinds of others", `"failing_kinds":[{},{}]`, "kind_failing", "OK", "WARNING status dashboard"},
 		{"set aside", `"all_kinds":{"set_aside":1,"set_aside_names":["web-3"]}`, "set_aside", "WARNING status dashboard", same},
 		{"no sandbox", `"unconfined":[{"cause":"other","workers":1}]`, "unconfined", "WARNING warn:sandbox", same},
 	} {
