@@ -28,6 +28,8 @@ type Registry interface {
 	// opens their files.
 	HandlerPrograms(ctx context.Context) (jobs.Programs, error)
 	HandlerFile(ctx context.Context, kind string, sum jobs.Value) (jobs.File, error)
+	// IsRemoved reports whether a registration was removed. That is not true of one that has yet to arrive from the peer.
+	IsRemoved(ctx context.Context, registration jobs.ID) (bool, error)
 	// HandlerProblem returns why the fleet cannot run a handler program, or "".
 	HandlerProblem(p *jobs.Program) string
 }

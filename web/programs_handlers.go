@@ -42,6 +42,10 @@ func (s *handlerServer) pollHandlers(ctx context.Context, req api.HandlerReport)
 	}
 	out := api.HandlerOrders{Programs: []api.HandlerProgram{}}
 	out.Nodes, _ = s.nodes()
+	if out.Removed, err = s.removedVersions(ctx, req.Versions); err != nil {
+		return out, err
+	}
+
 	for i := range programs {
 		credential, tokenID, ends, ok := s.keeper.Delegate(programs[i].As, worker)
 		if !ok { // the token was revoked just now
@@ -55,6 +59,25 @@ func (s *handlerServer) pollHandlers(ctx context.Context, req api.HandlerReport)
 		out.Programs = append(out.Programs, p)
 	}
 	return out, nil
+}
+
+// removedVersions returns the IDs of the versions that were removed.
+func (s *handlerServer) removedVersions(ctx context.Context, versions []api.HandlerVersion) (ids []string, _ error) {
+	for _, v := range versions {
+		id, err := jobs.ParseID(v.ID)
+		if err != nil { // the ID is optional
+			continue
+		}
+
+		isRemoved, err := s.registry.IsRemoved(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if isRemoved {
+			ids = append(ids, v.ID)
+		}
+	}
+	return ids, nil
 }
 
 // downloadFile serves GET /worker/handlers/{kind}/files/{sha512}.

@@ -75,6 +75,12 @@ func (c *Catalog) HandlerPrograms(ctx context.Context) (jobs.Programs, error) {
 	return slices.DeleteFunc(all.Handlers(), func(p jobs.Program) bool { return c.HandlerProblem(&p) != "" }), nil
 }
 
+// IsRemoved reports whether a registration was removed. See web.Registry.
+func (c *Catalog) IsRemoved(ctx context.Context, registration jobs.ID) (bool, error) {
+	j, _, err := c.registry.Job(ctx, registration)
+	return j.Kind == jobs.ProgramKind && j.Ended(), err
+}
+
 // HandlerFile opens a file of a version of a handler program. See web.Registry.
 func (c *Catalog) HandlerFile(ctx context.Context, kind string, sum jobs.Value) (jobs.File, error) {
 	all, err := c.Programs(ctx)

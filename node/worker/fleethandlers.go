@@ -28,6 +28,7 @@ type fleetHandlers struct {
 	nodes    *client.HandlerNodes
 	activity *activity
 	interval time.Duration
+	grace    time.Duration // for the jobs of a removed version
 	timing   handler.Timing
 
 	programs map[string]*handlerProgram // by name
@@ -47,7 +48,7 @@ type handlerProgram struct {
 
 func newFleetHandlers(cfg hashworker.Config, cl *client.Client, a *activity) *fleetHandlers {
 	return &fleetHandlers{
-		cfg: cfg, nodes: cl.HandlerNodes(), activity: a, interval: handlerPollInterval,
+		cfg: cfg, nodes: cl.HandlerNodes(), activity: a, interval: handlerPollInterval, grace: drainTime,
 		programs: map[string]*handlerProgram{}, changed: make(chan struct{}, 1),
 	}
 }
@@ -59,7 +60,13 @@ func (f *fleetHandlers) run(ctx, leasing context.Context) {
 	start := func(assignment api.HandlerProgram) *handlerVersion {
 		v := newHandlerVersion(f, assignment)
 		f.started = append(f.started, v)
-		f.versions.Go(func() { v.run(ctx, leasing) })
+
+		running, release := context.WithCancel(ctx)
+		v.releaseLater = sync.OnceFunc(func() { time.AfterFunc(f.grace, release) })
+		f.versions.Go(func() {
+			defer release()
+			v.run(running, leasing)
+		})
 		return v
 	}
 
@@ -72,6 +79,7 @@ func (f *fleetHandlers) run(ctx, leasing context.Context) {
 		assignments, err := f.nodes.Poll(leasing, report)
 		if err == nil {
 			needsCredentials = f.apply(assignments, start)
+			f.drainRemoved()
 		} else if !errors.Is(err, client.ErrNoHandlers) && leasing.Err() == nil {
 			f.cfg.Log.Warn("cannot ask for handler programs; retrying", "err", err)
 		}
@@ -157,6 +165,21 @@ func (f *fleetHandlers) apply(assignments []api.HandlerProgram, start func(api.H
 	}
 
 	return needsCredentials
+}
+
+// drainRemoved stops the versions that were removed, and releases the jobs that they have not finished within f.grace.
+func (f *fleetHandlers) drainRemoved() {
+	for _, v := range f.started {
+		if !f.nodes.IsRemoved(v.ID) {
+			continue
+		}
+
+		v.stop(nil)
+		v.releaseLater()
+		if p := f.programs[v.Name]; p != nil && p.serving == v {
+			p.serving = nil
+		}
+	}
 }
 
 // compareAssignments sorts oldest first. An assignment with an ID sorts after the same one from a node of an earlier

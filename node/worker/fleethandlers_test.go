@@ -52,6 +52,7 @@ func startFleet(t *testing.T, others ...string) *testFleet {
 	startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
 		h := newFleetHandlers(cfg, cl, new(activity))
 		h.interval, h.timing = 20*time.Millisecond, patientTiming
+		h.grace = 0
 		h.run(ctx, ctx)
 		return nil
 	})
@@ -181,6 +182,44 @@ func TestFleetHandlers_rolloutRepeatsNoJob(t *testing.T) {
 	f.awaitStates("app@1 ready")
 	if got := f.getenv("VERSION"); got != "1" {
 		t.Errorf("after the rollback, version %q serves", got)
+	}
+}
+
+// That a version which is only superseded finishes its jobs, although h.grace is 0, is part of the test above.
+func TestFleetHandlers_removedVersionReleasesItsJobs(t *testing.T) {
+	tier.Slow(t)
+	for name, remove := range map[string]func(*testFleet){
+		"rollback": func(f *testFleet) { f.remove("app@2") },
+		"fix forward": func(f *testFleet) {
+			f.add("3", "")
+			f.awaitStates("app@3 ready, app@2 draining")
+			f.remove("app@2")
+		},
+		"whole program": func(f *testFleet) {
+			f.remove("app")
+			f.awaitStates("")
+			f.add("3", "")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := startFleet(t)
+			f.add("1", "")
+			f.add("2", "")
+			f.awaitStates("app@2 ready")
+			hang := newGate(t)
+			job := hang.job()
+			job.Retries = -1
+			id := submit(t, f.client, job)
+			hang.awaitRuns(t, 1)
+
+			remove(f)
+			hang.awaitRuns(t, 2)
+			hang.open(t)
+
+			if got := awaitHandled(t, f.client, id); got.Rank != jobs.Completed {
+				t.Errorf("got the error %q, want a completed job", got.Err)
+			}
+		})
 	}
 }
 

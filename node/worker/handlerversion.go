@@ -44,6 +44,8 @@ type handlerVersion struct {
 	pool  *handler.Pool
 	home  string // directory with the program's files; set before the pool starts
 
+	releaseLater func() // kills and releases the running jobs after fleetHandlers.grace; only the first call counts
+
 	mu         sync.Mutex // guards the rest
 	credential string
 	nodes      []string

@@ -33,6 +33,8 @@ const (
 type HandlerOrders struct {
 	// Programs has the newest version of each handler program.
 	Programs []HandlerProgram `json:"programs"`
+	// Removed has the IDs of the reported versions that an operator has removed.
+	Removed []string `json:"removed,omitempty"`
 	// Nodes lists the known URLs of both nodes.
 	Nodes []string `json:"nodes,omitempty"`
 }

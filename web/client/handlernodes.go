@@ -32,8 +32,9 @@ type HandlerNodes struct {
 	worker *Client // the enrolled worker's client, which uses all nodes
 	client *Client // see HandlerNodes.Client
 
-	mu       sync.Mutex // guards refusals
+	mu       sync.Mutex // guards the rest
 	refusals map[string]pollRefusal
+	removed  map[string]bool // by the ID of a version
 }
 
 // pollRefusal records when a node last refused a poll, and how long after that the node may be polled again.
@@ -45,7 +46,7 @@ type pollRefusal struct {
 // HandlerNodes returns the HandlerNodes of the enrolled worker that uses c.
 func (c *Client) HandlerNodes() *HandlerNodes {
 	c.init()
-	h := &HandlerNodes{worker: c, refusals: map[string]pollRefusal{}}
+	h := &HandlerNodes{worker: c, refusals: map[string]pollRefusal{}, removed: map[string]bool{}}
 	h.client = &Client{CAFile: c.CAFile, handlerNodes: h, configErr: c.configErr, shortHTTP: c.shortHTTP, longPollHTTP: c.longPollHTTP, directHTTP: c.directHTTP}
 	h.client.once.Do(func() {}) // skip init, because the new client shares the connections of c
 	return h
@@ -79,7 +80,8 @@ func (h *HandlerNodes) bases() []*url.URL {
 var ErrNoHandlers = errors.New("the nodes have no handler programs for this worker")
 
 // Poll sends a report to each node, and returns the programs from all nodes that respond. With a pair, each program is
-// therefore usually listed twice. Poll fails if no node responds.
+// therefore usually listed twice. Poll fails if no node responds. It omits a removed version, which a node that lags
+// may still assign.
 func (h *HandlerNodes) Poll(ctx context.Context, report api.HandlerReport) ([]api.HandlerProgram, error) {
 	if err := h.worker.configErr; err != nil {
 		return nil, err
@@ -117,7 +119,14 @@ func (h *HandlerNodes) Poll(ctx context.Context, report api.HandlerReport) ([]ap
 	if !hasResponse {
 		return nil, cmp.Or(failure, ErrNoHandlers)
 	}
-	return programs, nil
+	return slices.DeleteFunc(programs, func(p api.HandlerProgram) bool { return h.IsRemoved(p.ID) }), nil
+}
+
+// IsRemoved reports whether a response to Poll has named the version with this ID as removed.
+func (h *HandlerNodes) IsRemoved(id string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.removed[id]
 }
 
 func (h *HandlerNodes) pollNode(ctx context.Context, base *url.URL, report api.HandlerReport) (orders api.HandlerOrders, err error) {
@@ -139,6 +148,9 @@ func (h *HandlerNodes) pollNode(ctx context.Context, base *url.URL, report api.H
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	for _, id := range orders.Removed {
+		h.removed[id] = true
+	}
 	if err == nil {
 		delete(h.refusals, base.String())
 	} else if code := workloop.NodeCode(err); code == jobs.CodeNoRoute || code == jobs.CodeMethod || code == jobs.CodeForbidden {
