@@ -50,7 +50,7 @@ func (s *core) scrub() error {
 	if err := s.read.QueryRowContext(ctx, "PRAGMA page_count").Scan(&pages); err != nil {
 		return s.readError("count pages", err)
 	}
-	if pages >= tableLeaf<<24 {
+	if pages >= indexLeaf<<24 {
 		return fmt.Errorf("%d pages: too many to detect the page type from its first byte", pages)
 	}
 
@@ -61,14 +61,14 @@ func (s *core) scrub() error {
 		default:
 		}
 
-		stale, err := s.findPagesToWipe(ctx, first, first+scrubPages-1)
+		stale, err := s.findPagesToWipe(ctx, first, pages)
 		if err != nil {
 			return s.readError("look for purged bytes", err)
 		}
 
 		for len(stale) > 0 {
 			n := min(len(stale), wipePages)
-			if err := s.write(ctx, n, func(w *writer) error { return w.db.wipe(stale[:n]) }); err != nil {
+			if err := s.write(ctx, n, func(w *writer) error { return w.db.wipe(stale[:n], pages) }); err != nil {
 				return err
 			}
 			stale = stale[n:]
@@ -91,8 +91,8 @@ func (s *core) scrub() error {
 	return err
 }
 
-// findPagesToWipe returns the pages of a range that have data in unused space.
-func (s *core) findPagesToWipe(ctx context.Context, first, last int64) ([]int64, error) {
+// findPagesToWipe returns those of scrubPages pages that have data in unused space. pages is the size of the file.
+func (s *core) findPagesToWipe(ctx context.Context, first, pages int64) ([]int64, error) {
 	var found []int64
 	err := s.eachRow(ctx, pagesSQL, func(r scanner) error {
 		var n int64
@@ -100,25 +100,25 @@ func (s *core) findPagesToWipe(ctx context.Context, first, last int64) ([]int64,
 		if err := r.Scan(&n, &page); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(unusedSpace(page), func(b byte) bool { return b != 0 }) {
+		if slices.ContainsFunc(unusedSpace(page, pages), func(b byte) bool { return b != 0 }) {
 			found = append(found, n)
 		}
 		return nil
-	}, first, last)
+	}, first, first+scrubPages-1)
 	return found, err
 }
 
-// wipe zeroes the currently unused space of pages.
-func (w *writeConn) wipe(pages []int64) error {
+// wipe zeroes the currently unused space of the stale pages. pages is the size of the file.
+func (w *writeConn) wipe(stale []int64, pages int64) error {
 	ctx := context.Background()
-	for _, n := range pages {
+	for _, n := range stale {
 		var page []byte
 		if err := w.conn.QueryRowContext(ctx, pageSQL, n).Scan(&page); err == sql.ErrNoRows {
 			continue
 		} else if err != nil {
 			return err
 		}
-		clear(unusedSpace(page))
+		clear(unusedSpace(page, pages))
 		if _, err := w.conn.ExecContext(ctx, wipeSQL, page, n); err != nil {
 			return err
 		}
@@ -126,19 +126,31 @@ func (w *writeConn) wipe(pages []int64) error {
 	return nil
 }
 
-// tableLeaf is the first byte of a leaf page of a table. The rows of jobs are
-// in such pages and nowhere else; no index contains a hash job's starting value or result.
-const tableLeaf = 0x0d
+// The first byte of a page that holds rows or keys. Names, labels, groups and errors are keys of indexes.
+const (
+	indexInterior = 0x02
+	indexLeaf     = 0x0a
+	tableLeaf     = 0x0d
+)
 
-// unusedSpace returns the gap between the cell pointers and the cells of a table's
-// leaf page, nil for another kind of page. See "B-tree Pages" in SQLite's
-// description of its file format.
-func unusedSpace(page []byte) []byte {
-	if len(page) < 8 || page[0] != tableLeaf {
+// unusedSpace returns the gap between the cell pointers and the cells of a page that holds rows or keys, and nil for
+// another kind of page. pages is the size of the file. See "B-tree Pages" in SQLite's description of its file format.
+func unusedSpace(page []byte, pages int64) []byte {
+	headerBytes, cells := 8, int(binary.BigEndian.Uint16(page[3:]))
+	switch page[0] {
+	case tableLeaf, indexLeaf:
+	case indexInterior:
+		// A page of the pointer map may begin with the same byte, but then has zeros in place of the number of cells.
+		// So may an overflow page, which begins with a page number, once the file has doubled from this size.
+		if cells == 0 || pages >= 1<<24 {
+			return nil
+		}
+		headerBytes = 12
+	default:
 		return nil
 	}
-	from := 8 + 2*int(binary.BigEndian.Uint16(page[3:]))
-	to := int(binary.BigEndian.Uint16(page[5:]))
+
+	from, to := headerBytes+2*cells, int(binary.BigEndian.Uint16(page[5:]))
 	if from > to || to > len(page) {
 		return nil
 	}

@@ -46,7 +46,7 @@ func TestPurge_leavesNoTextInAnyPage(t *testing.T) {
 				failures = append(failures, store.Fact{ID: id, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Fail(reason, at()) }})
 			}
 		}
-		jobstest.Must(s.Submit(t.Context(), batch))
+		jobstest.Must(s.TaskTable.Submit(t.Context(), batch))
 		mustRecord(t, s, failures)
 	}
 	mustRecord(t, s, purges)
