@@ -39,6 +39,13 @@ func TestClients_javaScriptValues(t *testing.T) {
 	runJavaScriptTests(t, "client_values.test.mjs")
 }
 
+// TestClients_javaScriptPurge runs the tests of purge, count and the submits of a purged or cancelled job.
+func TestClients_javaScriptPurge(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	runJavaScriptTests(t, "client_purge.test.mjs")
+}
+
 // runJavaScriptTests runs a file of testdata/clients against a new node.
 func runJavaScriptTests(t *testing.T, file string) {
 	t.Helper()

@@ -23,6 +23,12 @@ func TestClients_pythonAsync(t *testing.T) {
 	runPythonTests(t, "python3", "client_async.py")
 }
 
+// TestClients_pythonPurge runs the tests of purge, count and the submits of a purged or cancelled job.
+func TestClients_pythonPurge(t *testing.T) {
+	tier.Long(t)
+	runPythonTests(t, "python3", "client_purge.py")
+}
+
 func TestClients_cancelledWorkAsyncReleasesItsJobs(t *testing.T) {
 	tier.Long(t)
 	runPythonTests(t, needTool(t, "WORKMANAGER_E2E_FASTAPI"), "client_cancel.py")

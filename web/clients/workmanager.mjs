@@ -164,7 +164,7 @@ import { inspect, types } from "node:util";
 /** @typedef {{delay?: Duration, runAt?: Date | string}} RescheduleOptions */
 
 /**
- * The result of cancel, retry or reschedule with a list or a filter.
+ * The result of cancel, purge, retry or reschedule with a list or a filter.
  * @typedef {object} Action
  * @property {number} matched
  * @property {number} changed
@@ -172,6 +172,8 @@ import { inspect, types } from "node:util";
  * @property {string} [why] Why the first skipped job was skipped.
  * @property {number} [would_change] Set by a dry run, unless the node is of an earlier release.
  */
+
+/** @typedef {Record<Job["state"], number>} Counts The number of jobs in each state. */
 
 /**
  * One execution of a job, as its handler sees it.
@@ -1950,26 +1952,27 @@ function queryString(query = {}) {
 }
 
 // ---- web/clients/source/javascript/follow_ups.mjs
-// Marks an attempt's first submits as follow-ups, which a node accepts a little beyond its limits.
+// Names a handler's job in its submits, and marks the first ones as follow-ups. A node accepts follow-ups a little beyond
+// its limits, and refuses the submits of a job that was purged.
 
 const MAX_FOLLOW_UPS = 10; // a handler that submits more is a producer, and must leave the margin to the others
 
-const FOLLOW_UP = { "Workmanager-Follow-Up": "true" };
-
 // Before Node.js 24, an active store adds about 0.5 µs to each await in the process.
-/** @type {AsyncLocalStorage<{left: number}>} How many more follow-ups the current attempt may submit. */
+/** @type {AsyncLocalStorage<{parent: string, left: number}>} The current attempt's job, and its remaining follow-ups. */
 const followUps = new AsyncLocalStorage();
 
 /**
- * Calls a handler, which may submit follow-ups until it has finished.
+ * Calls a job's handler, which may submit follow-ups until it has finished.
+ * @param {string} parent The job's ID.
  * @param {() => unknown} handler
  */
-async function withFollowUps(handler) {
-  const allowance = { left: MAX_FOLLOW_UPS };
+async function withFollowUps(parent, handler) {
+  const allowance = { parent, left: MAX_FOLLOW_UPS };
   try {
     return await followUps.run(allowance, handler);
   } finally {
-    allowance.left = 0; // a timer or a connection may keep the handler's context
+    allowance.parent = ""; // a timer or a connection may keep the handler's context
+    allowance.left = 0;
   }
 }
 
@@ -1981,6 +1984,23 @@ function takeFollowUp() {
   return true;
 }
 
+/** Returns the ID of the job whose handler is the caller, or "". */
+function currentParent() {
+  return followUps.getStore()?.parent ?? "";
+}
+
+/**
+ * Returns the headers of a request that submits jobs with these parents.
+ * @param {boolean} isFollowUp
+ * @param {string[]} parents
+ */
+function submitHeaders(isFollowUp, parents) {
+  /** @type {Record<string, string>} */
+  const headers = isFollowUp ? { "Workmanager-Follow-Up": "true" } : {};
+  if (parents.some(Boolean)) headers["Workmanager-Parent"] = new Set(parents).size === 1 ? parents[0] : parents.join();
+  return headers;
+}
+
 // ---- web/clients/source/javascript/batching.mjs
 // Gathers concurrent submits into batch requests.
 
@@ -1988,6 +2008,7 @@ const SLOW_FAILURE = 1; // a gathered submit does not repeat a failure that took
 
 const MAX_BATCH_LINES = 256;
 const MAX_BATCH_BYTES = 512 << 10; // half of nginx's default limit
+const MAX_PARENTS = 128; // of the lines of a batch; their header must stay below nginx's default limit of 8 KiB
 const BATCHES_IN_FLIGHT = 2;
 const MIN_SPLIT_LINES = 12; // fewer submits are not worth a request of their own
 const MAX_GATHERED_INPUT = 32 << 10;
@@ -2006,6 +2027,7 @@ const SUBMIT_BATCH_HEADERS = { ...NDJSON, Prefer: "return=minimal" };
  * @property {{body: Buffer, type: string}} input
  * @property {number} start
  * @property {boolean} isFollowUp
+ * @property {string} parent
  */
 
 /** @typedef {{submission: Submission, line: string, resolve: (job: Job | Promise<Job>) => void}} GatheredCall */
@@ -2024,7 +2046,7 @@ function runDetached(action) {
 }
 
 /**
- * Sends submissions of equal ack and isFollowUp: at once when idle, and otherwise in batches. A batch is tried once,
+ * Sends submissions that may share a request: at once when idle, and otherwise in batches. A batch is tried once,
  * at one node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
  */
 class Submitter {
@@ -2065,11 +2087,10 @@ class Submitter {
    * @param {RequestOptions} [options]
    * @returns {Promise<Job>}
    */
-  async sendAlone({ kind, key, query, headers: jobHeaders, input, start, isFollowUp }, options) {
+  async sendAlone({ kind, key, query, headers: jobHeaders, input, start, isFollowUp, parent }, options) {
     const path = `/v1/kinds/${segment(kind)}/jobs`;
     /** @type {Record<string, string>} */
-    const headers = { "Content-Type": input.type };
-    if (isFollowUp) Object.assign(headers, FOLLOW_UP);
+    const headers = { "Content-Type": input.type, ...submitHeaders(isFollowUp, [parent]) };
     if (key) headers["Idempotency-Key"] = key;
     if (jobHeaders) headers["Workmanager-Headers"] = String(new URLSearchParams(Object.entries(jobHeaders)));
     /** @type {RequestOptions["onSuccess"]} */
@@ -2139,7 +2160,8 @@ class Submitter {
     while (this.#queue.items.length > 0 && this.#inFlight < BATCHES_IN_FLIGHT) {
       // With the calls spread over the free requests, this process and the node work at the same time.
       const share = Math.ceil(this.#queue.items.length / (BATCHES_IN_FLIGHT - this.#inFlight));
-      const calls = this.#queue.take(share >= MIN_SPLIT_LINES ? share : Infinity);
+      const most = this.#queue.items[0].submission.parent ? MAX_PARENTS : Infinity;
+      const calls = this.#queue.take(share >= MIN_SPLIT_LINES ? Math.min(share, most) : most);
       if (calls.length === 1) calls[0].resolve(this.#sendFirst(calls[0].submission));
       else this.#sendBatch(calls);
     }
@@ -2187,8 +2209,9 @@ async function newSubmission(kind, data, options, headerSource) {
   const key = submitKey(options) ?? (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
   const headers = headerSource.collect(options.headers);
   const isFollowUp = takeFollowUp();
+  const parent = currentParent();
   const input = await encode(data);
-  return { kind, key, query, headers, input, start: now(), isFollowUp };
+  return { kind, key, query, headers, input, start: now(), isFollowUp, parent };
 }
 
 /**
@@ -2197,10 +2220,11 @@ async function newSubmission(kind, data, options, headerSource) {
  */
 function submitRequest(calls) {
   const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
+  const parents = calls.map((call) => call.submission.parent);
   /** @type {RequestOptions} */
   const options = {
     body: joinLines(calls),
-    headers: calls[0].submission.isFollowUp ? { ...SUBMIT_BATCH_HEADERS, ...FOLLOW_UP } : SUBMIT_BATCH_HEADERS,
+    headers: { ...SUBMIT_BATCH_HEADERS, ...submitHeaders(calls[0].submission.isFollowUp, parents) },
     isSubmit: true,
     parse: (body) => parseReplies(body, calls.length),
   };
@@ -2574,7 +2598,7 @@ class Execution {
   async run() {
     let result;
     try {
-      result = await this.#context.runInAsyncScope(withFollowUps, undefined, () => this.#start());
+      result = await this.#context.runInAsyncScope(withFollowUps, undefined, this.job.id, () => this.#start());
     } catch (error) {
       return { error };
     }
@@ -3570,19 +3594,21 @@ const POLL = 5; // the long poll for a job's end or the feed
 const ACTION_POLL = 0.25; // between requests for the progress of an action
 const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
 
+const JOB_STATES = ["queued", "leased", "completed", "failed", "cancelled"];
 const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
 const WAITING_STATES = [...DELAYED_STATES, "held"]; // of queued jobs; only filters have them
 const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earlier release refuses a new filter
 
 /**
- * The methods by which cancel, retry, reschedule and jobs reach the jobs. FakeClient has its own.
+ * The methods by which the actions, jobs and count reach the jobs. FakeClient has its own.
  * @typedef {object} JobAccess
  * @property {(action: ActionName, job: Job | string, start: Start) => Promise<Job>} changeOne
  * @property {(action: ActionName, selection: FilterParams | string[], dryRun: boolean, start: Start) => Promise<Action>} changeMatching
  * @property {(params: FilterParams, signal?: AbortSignal) => AsyncIterable<Job> | Iterable<Job>} matchingJobs
+ * @property {(params: FilterParams) => Promise<Partial<Counts> | undefined>} [totals] Undefined if not all were counted.
  */
 
-/** @typedef {"cancel" | "retry" | "reschedule"} ActionName */
+/** @typedef {"cancel" | "purge" | "retry" | "reschedule"} ActionName */
 
 /** @type {WeakMap<object, JobAccess>} By FakeClient. Unlike a member, this stays out of the declared types. */
 const fakeAccess = new WeakMap();
@@ -3594,7 +3620,7 @@ const fakeAccess = new WeakMap();
 export class Client {
   #transport;
   #headers;
-  /** @type {Map<string, Submitter>} By what the jobs of a request share: ack and isFollowUp. */
+  /** @type {Map<string, Submitter>} By what the jobs of a request share: ack, isFollowUp and whether they have parents. */
   #submitters = new Map();
 
   /**
@@ -3628,7 +3654,7 @@ export class Client {
   async submit(kind, ...args) {
     const [data, options = {}] = args;
     const submission = await newSubmission(kind, data, options, this.#headers);
-    const shared = `${submission.query.ack} ${submission.isFollowUp}`;
+    const shared = `${submission.query.ack} ${submission.isFollowUp} ${Boolean(submission.parent)}`;
     let submitter = this.#submitters.get(shared);
     if (!submitter) {
       submitter = new Submitter(this.#transport, this.#headers);
@@ -3716,6 +3742,21 @@ export class Client {
   }
 
   /**
+   * Returns how many of the jobs that match a filter, or of all jobs, are in each state.
+   * @param {Filter<keyof Kinds & string>} [filter]
+   * @returns {Promise<Counts>}
+   */
+  async count(filter = {}) {
+    const params = filterParams(filter);
+    const counts = { queued: 0, leased: 0, completed: 0, failed: 0, cancelled: 0 };
+    const totals = await this.#access().totals?.(params);
+    if (totals) return { ...counts, ...totals };
+
+    for await (const job of this.#access().matchingJobs(params)) counts[job.state]++;
+    return counts;
+  }
+
+  /**
    * Cancels the jobs that match a filter.
    * @template {never} [Erased=never]
    * @template {string} [Hidden=any]
@@ -3743,6 +3784,37 @@ export class Client {
   /** @param {any[]} args */
   async cancel(...args) {
     return this.#change("cancel", args[0], args[1], {});
+  }
+
+  /**
+   * Cancels and erases the jobs that match a filter. It misses the jobs that handlers submit meanwhile, so repeat it
+   * until it changes nothing.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Cancels and erases the jobs of a list, as one action.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<readonly (Job | string)[], Hidden> | Erased} jobs
+   * @param {{dryRun?: boolean} | Erased} [options]
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Cancels a job unless it has ended, erases its name, input, output and errors, and returns it.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {Job | string} job
+   * @returns {Promise<Job>}
+   */
+  /** @param {any[]} args */
+  async purge(...args) {
+    return this.#change("purge", args[0], args[1], {});
   }
 
   /**
@@ -3889,8 +3961,7 @@ export class Client {
    */
   async runSchedule(name, { owner, ...unknown } = {}) {
     rejectUnknown(unknown);
-    const headers = { "Idempotency-Key": newKey() };
-    if (takeFollowUp()) Object.assign(headers, FOLLOW_UP);
+    const headers = { "Idempotency-Key": newKey(), ...submitHeaders(takeFollowUp(), [currentParent()]) };
     return this.#transport.json("POST", `/v1/schedules/${segment(name)}/run`, { query: { owner }, headers });
   }
 
@@ -3988,7 +4059,17 @@ class NodeAccess {
   /** @type {JobAccess["changeOne"]} */
   changeOne(action, job, start) {
     if (action === "cancel") return this.#transport.json("DELETE", jobPath(job));
+    if (action === "purge") return this.#transport.json("DELETE", jobPath(job), { query: { purge: "true" } });
     return this.#transport.json("POST", `${jobPath(job)}/${action}`, { query: start });
+  }
+
+  /** @type {NonNullable<JobAccess["totals"]>} */
+  async totals(params) {
+    const query = { ...params, order: "oldest", limit: 1 };
+    const { matched, totals } = await confirmFilter(params, this.#transport.json("GET", "/v1/jobs", { query }));
+    if ((matched ?? totals).at_least) return undefined;
+    if (matched) return { queued: matched.jobs };
+    return Object.fromEntries((params.state ? [params.state] : JOB_STATES).map((state) => [state, totals[state]]));
   }
 
   /** @type {JobAccess["changeMatching"]} */
@@ -4046,7 +4127,8 @@ async function confirmFilter(params, request) {
 // A node's limits, which FakeClient enforces.
 const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now";
 
-const STATES = ["queued", "leased", "completed", "failed", "cancelled", ...WAITING_STATES];
+const PURGED_FIELDS = ["name", "labels", "group", "unique", "parallel", "error", "output_bytes", "output_type"];
+const STATES = [...JOB_STATES, ...WAITING_STATES];
 
 /**
  * @typedef {object} FakeJob
@@ -4145,6 +4227,7 @@ export class FakeClient extends Client {
    * @returns {Promise<Job>}
    */
   async #add(kind, data, options, headers, body) {
+    const parent = this.#byID.get(currentParent())?.job;
     const query = submitQuery(options);
     checkKind(kind);
     segment(kind); // a Client sends the kind in a path
@@ -4156,11 +4239,14 @@ export class FakeClient extends Client {
     if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
     const input = body ?? Buffer.from((await encode(data)).body);
     const old = this.#byKey.get(key);
+    if (old?.job.purged) throw new WorkmanagerError(`job ${old.job.id} has the same key, and was purged`, 409, "conflict");
     if (old) {
       const hasSameArgs = JSON.stringify(old.query.arg) === JSON.stringify(query.arg);
       if (old.job.kind === kind && old.input.equals(input) && hasSameArgs) return { ...old.job };
       throw new WorkmanagerError(`job ${old.job.id} has the same key, but other data`, 409, "conflict");
     }
+    if (parent) checkParent(parent, options.group);
+
     const created_at = new Date().toISOString();
     /** @type {Job} */
     const job = { id: randomUUID(), state: "queued", kind, attempts: 0, priority, created_at, durability: "local", ...grouping };
@@ -4240,6 +4326,7 @@ export class FakeClient extends Client {
   async output(job, options) {
     const ended = await this.wait(job, options);
     if (ended.state !== "completed") throw new JobFailed(ended);
+    if (ended.purged) throw new WorkmanagerError(`job ${ended.id} was purged`, 409, "not_completed");
     return Buffer.from(this.#find(job).output);
   }
 
@@ -4308,9 +4395,9 @@ export class FakeClient extends Client {
       throw invalid("reschedule needs the state retrying, snoozed or scheduled");
     }
 
-    const states = { cancel: ["queued", "leased"], retry: ["failed"], reschedule: ["queued"] }[action];
+    const states = { cancel: ["queued", "leased"], purge: JOB_STATES, retry: ["failed"], reschedule: ["queued"] }[action];
     const matches = this.#matchingJobs(params).filter((job) => !ids || ids.has(job.id));
-    const inStates = matches.filter((job) => states.includes(job.state));
+    const inStates = matches.filter((job) => states.includes(job.state) && !job.purged);
     const matched = ids?.size ?? (params.state ? matches.length : inStates.length);
     const changeable = inStates.filter((job) => !this.#exceedsRetryDelay(this.#find(job), start));
     if (dryRun) return { matched, changed: 0, skipped: 0, why: undefined, would_change: changeable.length };
@@ -4319,7 +4406,7 @@ export class FakeClient extends Client {
     this.#apply(action, changeable.map((job) => this.#find(job)), start);
 
     const skipped = matched - changeable.length;
-    const state = params.state ?? `unknown or not ${states.join(" or ")}`;
+    const state = params.state ?? (action === "purge" ? "unknown" : `unknown or not ${states.join(" or ")}`);
     const reason = changeable.length < inStates.length ? `the job ${RETRY_DELAY_RULE}` : `cannot ${action} a job that is ${state}`;
     const why = skipped > 0 ? reason : undefined;
     return { matched, changed: changeable.length, skipped, why, would_change: undefined };
@@ -4331,6 +4418,7 @@ export class FakeClient extends Client {
    * @param {Job} job
    */
   #isRepeated(action, job) {
+    if (action === "purge") return job.purged;
     if (action === "retry") return job.state !== "failed" && this.#find(job).wasRetried;
     return action === "cancel" && job.state === "cancelled";
   }
@@ -4351,6 +4439,8 @@ export class FakeClient extends Client {
    */
   #matches(entry, params, since) {
     const { job } = entry;
+    if (job.purged) return Object.keys(params).length === 0;
+
     const name = String(job.name ?? "");
     const error = (params.state === "retrying" ? entry.lastError : job.error) ?? "";
     /** @type {Record<string, (value: string) => boolean>} */
@@ -4388,6 +4478,7 @@ export class FakeClient extends Client {
    */
   #apply(action, entries, start) {
     if (action === "cancel") this.#cancel(entries);
+    else if (action === "purge") this.#purge(entries);
     else if (action === "retry") entries.forEach((entry) => this.#retry(entry));
     else entries.forEach((entry) => this.#reschedule(entry, start));
   }
@@ -4402,12 +4493,28 @@ export class FakeClient extends Client {
     for (const entry of open) entry.controller?.abort(new Error("the job was cancelled"));
   }
 
+  /** @param {FakeJob[]} entries */
+  #purge(entries) {
+    this.#cancel(entries);
+    for (const entry of entries) {
+      entry.input = Buffer.alloc(0);
+      entry.output = Buffer.alloc(0);
+    }
+
+    const ids = new Set(entries.map((entry) => entry.job.id));
+    for (const job of [...entries.map((entry) => entry.job), ...this.#feed.filter(({ id }) => ids.has(id))]) {
+      job.purged = true;
+      for (const name of PURGED_FIELDS) Reflect.deleteProperty(job, name);
+    }
+  }
+
   /**
    * Queues a failed job again, in its old place in its group.
    * @param {FakeJob} entry
    */
   #retry(entry) {
     const { job } = entry;
+    if (job.purged) throw new WorkmanagerError(`job ${job.id} was purged, and cannot be retried`, 409, "not_failed");
     if (job.state !== "failed") {
       if (entry.wasRetried) return;
       throw new WorkmanagerError(`job ${job.id} is ${job.state}, not failed`, 409, "not_failed");
@@ -4527,6 +4634,18 @@ export class FakeClient extends Client {
     delete job.delayed;
     Object.assign(job, result, { finished_at: new Date().toISOString() });
     this.#feed.push({ ...job });
+  }
+}
+
+/**
+ * Refuses a submit by the handler of a job that was purged, or that was cancelled and has the same group.
+ * @param {Job} parent
+ * @param {string} [group]
+ */
+function checkParent(parent, group) {
+  if (parent.purged) throw new WorkmanagerError(`job ${parent.id} was purged, so its handler can submit no more jobs`, 410, "parent_ended");
+  if (parent.state === "cancelled" && group && group === parent.group) {
+    throw new WorkmanagerError(`job ${parent.id} was cancelled, so it can add no job to its group`, 410, "parent_ended");
   }
 }
 

@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { newKey, now, segment } from "./encoding.mjs";
 import { isTooLarge } from "./errors.mjs";
-import { FOLLOW_UP, takeFollowUp } from "./follow_ups.mjs";
+import { currentParent, submitHeaders, takeFollowUp } from "./follow_ups.mjs";
 import { checkDuration, submitKey, submitQuery } from "./options.mjs";
 import { queryString, RESPONSE_TIMEOUT } from "./transport.mjs";
 import { encode } from "./values.mjs";
@@ -19,6 +19,7 @@ const SLOW_FAILURE = 1; // a gathered submit does not repeat a failure that took
 
 export const MAX_BATCH_LINES = 256;
 const MAX_BATCH_BYTES = 512 << 10; // half of nginx's default limit
+const MAX_PARENTS = 128; // of the lines of a batch; their header must stay below nginx's default limit of 8 KiB
 export const BATCHES_IN_FLIGHT = 2;
 const MIN_SPLIT_LINES = 12; // fewer submits are not worth a request of their own
 export const MAX_GATHERED_INPUT = 32 << 10;
@@ -37,6 +38,7 @@ const SUBMIT_BATCH_HEADERS = { ...NDJSON, Prefer: "return=minimal" };
  * @property {{body: Buffer, type: string}} input
  * @property {number} start
  * @property {boolean} isFollowUp
+ * @property {string} parent
  */
 
 /** @typedef {{submission: Submission, line: string, resolve: (job: Job | Promise<Job>) => void}} GatheredCall */
@@ -55,7 +57,7 @@ function runDetached(action) {
 }
 
 /**
- * Sends submissions of equal ack and isFollowUp: at once when idle, and otherwise in batches. A batch is tried once,
+ * Sends submissions that may share a request: at once when idle, and otherwise in batches. A batch is tried once,
  * at one node. Each call that it does not serve is then sent alone with the same key, which retries and fails over.
  */
 export class Submitter {
@@ -96,11 +98,10 @@ export class Submitter {
    * @param {RequestOptions} [options]
    * @returns {Promise<Job>}
    */
-  async sendAlone({ kind, key, query, headers: jobHeaders, input, start, isFollowUp }, options) {
+  async sendAlone({ kind, key, query, headers: jobHeaders, input, start, isFollowUp, parent }, options) {
     const path = `/v1/kinds/${segment(kind)}/jobs`;
     /** @type {Record<string, string>} */
-    const headers = { "Content-Type": input.type };
-    if (isFollowUp) Object.assign(headers, FOLLOW_UP);
+    const headers = { "Content-Type": input.type, ...submitHeaders(isFollowUp, [parent]) };
     if (key) headers["Idempotency-Key"] = key;
     if (jobHeaders) headers["Workmanager-Headers"] = String(new URLSearchParams(Object.entries(jobHeaders)));
     /** @type {RequestOptions["onSuccess"]} */
@@ -170,7 +171,8 @@ export class Submitter {
     while (this.#queue.items.length > 0 && this.#inFlight < BATCHES_IN_FLIGHT) {
       // With the calls spread over the free requests, this process and the node work at the same time.
       const share = Math.ceil(this.#queue.items.length / (BATCHES_IN_FLIGHT - this.#inFlight));
-      const calls = this.#queue.take(share >= MIN_SPLIT_LINES ? share : Infinity);
+      const most = this.#queue.items[0].submission.parent ? MAX_PARENTS : Infinity;
+      const calls = this.#queue.take(share >= MIN_SPLIT_LINES ? Math.min(share, most) : most);
       if (calls.length === 1) calls[0].resolve(this.#sendFirst(calls[0].submission));
       else this.#sendBatch(calls);
     }
@@ -218,8 +220,9 @@ export async function newSubmission(kind, data, options, headerSource) {
   const key = submitKey(options) ?? (query.unique ? undefined : newKey()); // a unique job that is sent twice replaces itself
   const headers = headerSource.collect(options.headers);
   const isFollowUp = takeFollowUp();
+  const parent = currentParent();
   const input = await encode(data);
-  return { kind, key, query, headers, input, start: now(), isFollowUp };
+  return { kind, key, query, headers, input, start: now(), isFollowUp, parent };
 }
 
 /**
@@ -228,10 +231,11 @@ export async function newSubmission(kind, data, options, headerSource) {
  */
 export function submitRequest(calls) {
   const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
+  const parents = calls.map((call) => call.submission.parent);
   /** @type {RequestOptions} */
   const options = {
     body: joinLines(calls),
-    headers: calls[0].submission.isFollowUp ? { ...SUBMIT_BATCH_HEADERS, ...FOLLOW_UP } : SUBMIT_BATCH_HEADERS,
+    headers: { ...SUBMIT_BATCH_HEADERS, ...submitHeaders(calls[0].submission.isFollowUp, parents) },
     isSubmit: true,
     parse: (body) => parseReplies(body, calls.length),
   };

@@ -7,7 +7,7 @@ import { bulkCalls, BulkSubmit } from "./bulk.mjs";
 import { isDue, jobPath, newKey, now, optionSeconds, segment, sleep } from "./encoding.mjs";
 import { JobFailed, jobLabel, timeoutError, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
-import { FOLLOW_UP, takeFollowUp } from "./follow_ups.mjs";
+import { currentParent, submitHeaders, takeFollowUp } from "./follow_ups.mjs";
 import { HandlerProcess, isHandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
 import {
   filterParams,
@@ -25,7 +25,7 @@ import { splitNodes, Transport } from "./transport.mjs";
 import { Worker } from "./worker.mjs";
 
 /** @import { Buffer } from "node:buffer" */
-/** @import { Action, ActionOptions, Duration, Filter, FilterArgument, Handler, Handlers, Job } from "./models.mjs" */
+/** @import { Action, ActionOptions, Counts, Duration, Filter, FilterArgument, Handler, Handlers, Job } from "./models.mjs" */
 /** @import { JobHeaders, RescheduleOptions, Schedule, ScheduleOptions, SubmitArguments } from "./models.mjs" */
 /** @import { NewJob, SubmitOptions, WorkOptions } from "./models.mjs" */
 /** @import { FilterParams, Start } from "./options.mjs" */
@@ -34,19 +34,21 @@ const POLL = 5; // the long poll for a job's end or the feed
 const ACTION_POLL = 0.25; // between requests for the progress of an action
 const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
 
+export const JOB_STATES = ["queued", "leased", "completed", "failed", "cancelled"];
 export const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
 export const WAITING_STATES = [...DELAYED_STATES, "held"]; // of queued jobs; only filters have them
 const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earlier release refuses a new filter
 
 /**
- * The methods by which cancel, retry, reschedule and jobs reach the jobs. FakeClient has its own.
+ * The methods by which the actions, jobs and count reach the jobs. FakeClient has its own.
  * @typedef {object} JobAccess
  * @property {(action: ActionName, job: Job | string, start: Start) => Promise<Job>} changeOne
  * @property {(action: ActionName, selection: FilterParams | string[], dryRun: boolean, start: Start) => Promise<Action>} changeMatching
  * @property {(params: FilterParams, signal?: AbortSignal) => AsyncIterable<Job> | Iterable<Job>} matchingJobs
+ * @property {(params: FilterParams) => Promise<Partial<Counts> | undefined>} [totals] Undefined if not all were counted.
  */
 
-/** @typedef {"cancel" | "retry" | "reschedule"} ActionName */
+/** @typedef {"cancel" | "purge" | "retry" | "reschedule"} ActionName */
 
 /** @type {WeakMap<object, JobAccess>} By FakeClient. Unlike a member, this stays out of the declared types. */
 export const fakeAccess = new WeakMap();
@@ -58,7 +60,7 @@ export const fakeAccess = new WeakMap();
 export class Client {
   #transport;
   #headers;
-  /** @type {Map<string, Submitter>} By what the jobs of a request share: ack and isFollowUp. */
+  /** @type {Map<string, Submitter>} By what the jobs of a request share: ack, isFollowUp and whether they have parents. */
   #submitters = new Map();
 
   /**
@@ -92,7 +94,7 @@ export class Client {
   async submit(kind, ...args) {
     const [data, options = {}] = args;
     const submission = await newSubmission(kind, data, options, this.#headers);
-    const shared = `${submission.query.ack} ${submission.isFollowUp}`;
+    const shared = `${submission.query.ack} ${submission.isFollowUp} ${Boolean(submission.parent)}`;
     let submitter = this.#submitters.get(shared);
     if (!submitter) {
       submitter = new Submitter(this.#transport, this.#headers);
@@ -180,6 +182,21 @@ export class Client {
   }
 
   /**
+   * Returns how many of the jobs that match a filter, or of all jobs, are in each state.
+   * @param {Filter<keyof Kinds & string>} [filter]
+   * @returns {Promise<Counts>}
+   */
+  async count(filter = {}) {
+    const params = filterParams(filter);
+    const counts = { queued: 0, leased: 0, completed: 0, failed: 0, cancelled: 0 };
+    const totals = await this.#access().totals?.(params);
+    if (totals) return { ...counts, ...totals };
+
+    for await (const job of this.#access().matchingJobs(params)) counts[job.state]++;
+    return counts;
+  }
+
+  /**
    * Cancels the jobs that match a filter.
    * @template {never} [Erased=never]
    * @template {string} [Hidden=any]
@@ -207,6 +224,37 @@ export class Client {
   /** @param {any[]} args */
   async cancel(...args) {
     return this.#change("cancel", args[0], args[1], {});
+  }
+
+  /**
+   * Cancels and erases the jobs that match a filter. It misses the jobs that handlers submit meanwhile, so repeat it
+   * until it changes nothing.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Cancels and erases the jobs of a list, as one action.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {FilterArgument<readonly (Job | string)[], Hidden> | Erased} jobs
+   * @param {{dryRun?: boolean} | Erased} [options]
+   * @returns {Promise<Action | Erased>}
+   */
+  /**
+   * Cancels a job unless it has ended, erases its name, input, output and errors, and returns it.
+   * @template {never} [Erased=never]
+   * @template {string} [Hidden=any]
+   * @overload
+   * @param {Job | string} job
+   * @returns {Promise<Job>}
+   */
+  /** @param {any[]} args */
+  async purge(...args) {
+    return this.#change("purge", args[0], args[1], {});
   }
 
   /**
@@ -353,8 +401,7 @@ export class Client {
    */
   async runSchedule(name, { owner, ...unknown } = {}) {
     rejectUnknown(unknown);
-    const headers = { "Idempotency-Key": newKey() };
-    if (takeFollowUp()) Object.assign(headers, FOLLOW_UP);
+    const headers = { "Idempotency-Key": newKey(), ...submitHeaders(takeFollowUp(), [currentParent()]) };
     return this.#transport.json("POST", `/v1/schedules/${segment(name)}/run`, { query: { owner }, headers });
   }
 
@@ -452,7 +499,17 @@ class NodeAccess {
   /** @type {JobAccess["changeOne"]} */
   changeOne(action, job, start) {
     if (action === "cancel") return this.#transport.json("DELETE", jobPath(job));
+    if (action === "purge") return this.#transport.json("DELETE", jobPath(job), { query: { purge: "true" } });
     return this.#transport.json("POST", `${jobPath(job)}/${action}`, { query: start });
+  }
+
+  /** @type {NonNullable<JobAccess["totals"]>} */
+  async totals(params) {
+    const query = { ...params, order: "oldest", limit: 1 };
+    const { matched, totals } = await confirmFilter(params, this.#transport.json("GET", "/v1/jobs", { query }));
+    if ((matched ?? totals).at_least) return undefined;
+    if (matched) return { queued: matched.jobs };
+    return Object.fromEntries((params.state ? [params.state] : JOB_STATES).map((state) => [state, totals[state]]));
   }
 
   /** @type {JobAccess["changeMatching"]} */

@@ -160,7 +160,7 @@ export class Execution {
   async run() {
     let result;
     try {
-      result = await this.#context.runInAsyncScope(withFollowUps, undefined, () => this.#start());
+      result = await this.#context.runInAsyncScope(withFollowUps, undefined, this.job.id, () => this.#start());
     } catch (error) {
       return { error };
     }

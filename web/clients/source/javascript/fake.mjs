@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto";
 import { inspect } from "node:util";
 
 import { bulkCalls } from "./bulk.mjs";
-import { Client, DELAYED_STATES, fakeAccess, WAITING_STATES } from "./client.mjs";
+import { Client, DELAYED_STATES, fakeAccess, JOB_STATES, WAITING_STATES } from "./client.mjs";
 import { isDue, optionSeconds, parseDelay, segment } from "./encoding.mjs";
 import {
   invalid,
@@ -24,6 +24,7 @@ import {
   newAttempt,
   workerConfig,
 } from "./execution.mjs";
+import { currentParent } from "./follow_ups.mjs";
 import {
   checkGrouping,
   checkKind,
@@ -49,7 +50,8 @@ import { encode } from "./values.mjs";
 // A node's limits, which FakeClient enforces.
 const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now";
 
-const STATES = ["queued", "leased", "completed", "failed", "cancelled", ...WAITING_STATES];
+const PURGED_FIELDS = ["name", "labels", "group", "unique", "parallel", "error", "output_bytes", "output_type"];
+const STATES = [...JOB_STATES, ...WAITING_STATES];
 
 /**
  * @typedef {object} FakeJob
@@ -148,6 +150,7 @@ export class FakeClient extends Client {
    * @returns {Promise<Job>}
    */
   async #add(kind, data, options, headers, body) {
+    const parent = this.#byID.get(currentParent())?.job;
     const query = submitQuery(options);
     checkKind(kind);
     segment(kind); // a Client sends the kind in a path
@@ -159,11 +162,14 @@ export class FakeClient extends Client {
     if (!/^[!-~]{1,255}$/.test(key)) throw invalid("key: must be 1 to 255 visible ASCII characters");
     const input = body ?? Buffer.from((await encode(data)).body);
     const old = this.#byKey.get(key);
+    if (old?.job.purged) throw new WorkmanagerError(`job ${old.job.id} has the same key, and was purged`, 409, "conflict");
     if (old) {
       const hasSameArgs = JSON.stringify(old.query.arg) === JSON.stringify(query.arg);
       if (old.job.kind === kind && old.input.equals(input) && hasSameArgs) return { ...old.job };
       throw new WorkmanagerError(`job ${old.job.id} has the same key, but other data`, 409, "conflict");
     }
+    if (parent) checkParent(parent, options.group);
+
     const created_at = new Date().toISOString();
     /** @type {Job} */
     const job = { id: randomUUID(), state: "queued", kind, attempts: 0, priority, created_at, durability: "local", ...grouping };
@@ -243,6 +249,7 @@ export class FakeClient extends Client {
   async output(job, options) {
     const ended = await this.wait(job, options);
     if (ended.state !== "completed") throw new JobFailed(ended);
+    if (ended.purged) throw new WorkmanagerError(`job ${ended.id} was purged`, 409, "not_completed");
     return Buffer.from(this.#find(job).output);
   }
 
@@ -311,9 +318,9 @@ export class FakeClient extends Client {
       throw invalid("reschedule needs the state retrying, snoozed or scheduled");
     }
 
-    const states = { cancel: ["queued", "leased"], retry: ["failed"], reschedule: ["queued"] }[action];
+    const states = { cancel: ["queued", "leased"], purge: JOB_STATES, retry: ["failed"], reschedule: ["queued"] }[action];
     const matches = this.#matchingJobs(params).filter((job) => !ids || ids.has(job.id));
-    const inStates = matches.filter((job) => states.includes(job.state));
+    const inStates = matches.filter((job) => states.includes(job.state) && !job.purged);
     const matched = ids?.size ?? (params.state ? matches.length : inStates.length);
     const changeable = inStates.filter((job) => !this.#exceedsRetryDelay(this.#find(job), start));
     if (dryRun) return { matched, changed: 0, skipped: 0, why: undefined, would_change: changeable.length };
@@ -322,7 +329,7 @@ export class FakeClient extends Client {
     this.#apply(action, changeable.map((job) => this.#find(job)), start);
 
     const skipped = matched - changeable.length;
-    const state = params.state ?? `unknown or not ${states.join(" or ")}`;
+    const state = params.state ?? (action === "purge" ? "unknown" : `unknown or not ${states.join(" or ")}`);
     const reason = changeable.length < inStates.length ? `the job ${RETRY_DELAY_RULE}` : `cannot ${action} a job that is ${state}`;
     const why = skipped > 0 ? reason : undefined;
     return { matched, changed: changeable.length, skipped, why, would_change: undefined };
@@ -334,6 +341,7 @@ export class FakeClient extends Client {
    * @param {Job} job
    */
   #isRepeated(action, job) {
+    if (action === "purge") return job.purged;
     if (action === "retry") return job.state !== "failed" && this.#find(job).wasRetried;
     return action === "cancel" && job.state === "cancelled";
   }
@@ -354,6 +362,8 @@ export class FakeClient extends Client {
    */
   #matches(entry, params, since) {
     const { job } = entry;
+    if (job.purged) return Object.keys(params).length === 0;
+
     const name = String(job.name ?? "");
     const error = (params.state === "retrying" ? entry.lastError : job.error) ?? "";
     /** @type {Record<string, (value: string) => boolean>} */
@@ -391,6 +401,7 @@ export class FakeClient extends Client {
    */
   #apply(action, entries, start) {
     if (action === "cancel") this.#cancel(entries);
+    else if (action === "purge") this.#purge(entries);
     else if (action === "retry") entries.forEach((entry) => this.#retry(entry));
     else entries.forEach((entry) => this.#reschedule(entry, start));
   }
@@ -405,12 +416,28 @@ export class FakeClient extends Client {
     for (const entry of open) entry.controller?.abort(new Error("the job was cancelled"));
   }
 
+  /** @param {FakeJob[]} entries */
+  #purge(entries) {
+    this.#cancel(entries);
+    for (const entry of entries) {
+      entry.input = Buffer.alloc(0);
+      entry.output = Buffer.alloc(0);
+    }
+
+    const ids = new Set(entries.map((entry) => entry.job.id));
+    for (const job of [...entries.map((entry) => entry.job), ...this.#feed.filter(({ id }) => ids.has(id))]) {
+      job.purged = true;
+      for (const name of PURGED_FIELDS) Reflect.deleteProperty(job, name);
+    }
+  }
+
   /**
    * Queues a failed job again, in its old place in its group.
    * @param {FakeJob} entry
    */
   #retry(entry) {
     const { job } = entry;
+    if (job.purged) throw new WorkmanagerError(`job ${job.id} was purged, and cannot be retried`, 409, "not_failed");
     if (job.state !== "failed") {
       if (entry.wasRetried) return;
       throw new WorkmanagerError(`job ${job.id} is ${job.state}, not failed`, 409, "not_failed");
@@ -530,6 +557,18 @@ export class FakeClient extends Client {
     delete job.delayed;
     Object.assign(job, result, { finished_at: new Date().toISOString() });
     this.#feed.push({ ...job });
+  }
+}
+
+/**
+ * Refuses a submit by the handler of a job that was purged, or that was cancelled and has the same group.
+ * @param {Job} parent
+ * @param {string} [group]
+ */
+function checkParent(parent, group) {
+  if (parent.purged) throw new WorkmanagerError(`job ${parent.id} was purged, so its handler can submit no more jobs`, 410, "parent_ended");
+  if (parent.state === "cancelled" && group && group === parent.group) {
+    throw new WorkmanagerError(`job ${parent.id} was cancelled, so it can add no job to its group`, 410, "parent_ended");
   }
 }
 

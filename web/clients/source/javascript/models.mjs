@@ -133,7 +133,7 @@
 /** @typedef {{delay?: Duration, runAt?: Date | string}} RescheduleOptions */
 
 /**
- * The result of cancel, retry or reschedule with a list or a filter.
+ * The result of cancel, purge, retry or reschedule with a list or a filter.
  * @typedef {object} Action
  * @property {number} matched
  * @property {number} changed
@@ -141,6 +141,8 @@
  * @property {string} [why] Why the first skipped job was skipped.
  * @property {number} [would_change] Set by a dry run, unless the node is of an earlier release.
  */
+
+/** @typedef {Record<Job["state"], number>} Counts The number of jobs in each state. */
 
 /**
  * One execution of a job, as its handler sees it.

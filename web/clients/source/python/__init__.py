@@ -20,7 +20,7 @@ from .client import Client
 from .errors import Error, JobFailed, Permanent, Retry, Snooze, SubmitFailed, Unavailable
 from .execution import Attempt, Handler
 from .fake import FakeClient
-from .models import Action, Filter, Job, Schedule, ScheduleSlot, Submission
+from .models import Action, Counts, Filter, Job, Schedule, ScheduleSlot, Submission
 
 __version__ = "0.18.0"
 
@@ -28,6 +28,7 @@ __all__ = [
     "Action",
     "Attempt",
     "Client",
+    "Counts",
     "Error",
     "FakeClient",
     "Filter",

@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 
 from .encoding import _given, _new_key, _option_text, _segment
 from .errors import Error
-from .follow_ups import _FOLLOW_UP_HEADER, _take_follow_up
+from .follow_ups import _current_parent, _submit_headers, _take_follow_up
 from .models import Job, Submission
 from .options import _MAX_INTEGERS, _check_duration, _options_to_send
 from .transport import _RESPONSE_TIMEOUT, _cancellation, _decode_json, _Failure, _Node, _Request, _Transport
@@ -99,8 +99,8 @@ class _SubmitCall:
             headers["Workmanager-Headers"] = urlencode(query.pop("headers"))
 
         self.is_follow_up = _take_follow_up()
-        if self.is_follow_up:
-            headers.update(_FOLLOW_UP_HEADER)
+        self.parent = _current_parent()
+        headers.update(_submit_headers(self.is_follow_up, [self.parent]))
 
         self.request = _Request("POST", f"/v1/kinds/{_segment(submission.kind)}/jobs", query, body, headers)
         options.pop("ack", None)  # it belongs to the batch
@@ -240,9 +240,8 @@ class _Submitter:
 def _submit_request(batch: Sequence[_SubmitCall]) -> _Request:
     """Return the request for calls that have lines, and equal ack and is_follow_up."""
     request = _batch_request("/v1/jobs/batch", {"jobs": "true", "ack": batch[0].request.query.get("ack")}, batch)
-    request.headers = {**request.headers, "Prefer": "return=minimal"}
-    if batch[0].is_follow_up:
-        request.headers = {**request.headers, **_FOLLOW_UP_HEADER}
+    of_handlers = _submit_headers(batch[0].is_follow_up, [call.parent for call in batch])
+    request.headers = {**request.headers, "Prefer": "return=minimal", **of_handlers}
     request.has_keys = all("key" in call.members for call in batch)
     return request
 

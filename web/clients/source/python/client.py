@@ -12,6 +12,7 @@ import re
 import sys
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, tzinfo
 from functools import partial
@@ -43,9 +44,9 @@ from .execution import (
     _ThreadRunner,
     _WorkerConfig,
 )
-from .follow_ups import _FOLLOW_UP_HEADER, _take_follow_up
+from .follow_ups import _current_parent, _submit_headers, _take_follow_up
 from .handler_process import _HandlerProcess, _is_handler_process
-from .models import Action, Duration, Filter, Job, Schedule, Submission, _HeadersFunction
+from .models import Action, Counts, Duration, Filter, Job, Schedule, Submission, _HeadersFunction
 from .options import (
     _action_filter,
     _arg_list,
@@ -263,6 +264,14 @@ class Client:
         """Yield the jobs that match a filter, or all jobs, oldest first."""
         return itertools.islice(self._matching_jobs(_filter_params(where)), limit)
 
+    def count(self, **where: Unpack[Filter]) -> Counts:
+        """Return how many of the jobs that match a filter, or of all jobs, are in each state."""
+        params = _filter_params(where)
+        totals = self._totals(params)
+        if totals is None:
+            totals = Counter(job["state"] for job in self._matching_jobs(params))
+        return cast(Counts, {state: totals.get(state, 0) for state in Counts.__annotations__})
+
     @overload
     def cancel(self, job: Job | str) -> Job: ...
     @overload
@@ -274,6 +283,21 @@ class Client:
     ) -> Job | Action:
         """Cancel a job and return it, or cancel the jobs of a list or a filter. An ended job does not change."""
         return self._apply_action("cancel", job, where, dry_run, {})
+
+    @overload
+    def purge(self, job: Job | str) -> Job: ...
+    @overload
+    def purge(self, job: _JobList, *, dry_run: bool = False) -> Action: ...
+    @overload
+    def purge(self, *, dry_run: bool = False, **where: Unpack[Filter]) -> Action: ...
+    def purge(
+        self, job: Job | str | _JobList | None = None, *, dry_run: bool = False, **where: Unpack[Filter]
+    ) -> Job | Action:
+        """Like cancel, but also erase the names, inputs, outputs and errors of the jobs, including ended ones.
+
+        It misses the jobs that handlers submit meanwhile, so repeat it until it changes nothing.
+        """
+        return self._apply_action("purge", job, where, dry_run, {})
 
     @overload
     def retry(self, job: Job | str) -> Job: ...
@@ -373,10 +397,7 @@ class Client:
     def run_schedule(self, name: str, *, owner: str | None = None) -> Job:
         """Submit a schedule's job now. It waits for the schedule's open jobs, unless the schedule has overlap."""
         path = f"/v1/schedules/{_segment(name)}/run"
-        headers = {"Idempotency-Key": _new_key()}
-        if _take_follow_up():
-            headers.update(_FOLLOW_UP_HEADER)
-
+        headers = {"Idempotency-Key": _new_key(), **_submit_headers(_take_follow_up(), [_current_parent()])}
         request = _Request("POST", path, {"owner": owner}, b"", headers)
         return cast(Job, _decode_json(self._try_nodes(request)))
 
@@ -528,10 +549,13 @@ class Client:
         _reject_filter(where, dry_run)
         if do == "reschedule":
             return self._reschedule_one(target, start)
-        return self._cancel_one(target) if do == "cancel" else self._retry_one(target)
+        return {"cancel": self._cancel_one, "purge": self._purge_one, "retry": self._retry_one}[do](target)
 
     def _cancel_one(self, job: Job | str) -> Job:
         return cast(Job, self._json("DELETE", _job_path(job)))
+
+    def _purge_one(self, job: Job | str) -> Job:
+        return cast(Job, self._json("DELETE", _job_path(job), {"purge": "true"}))
 
     def _retry_one(self, job: Job | str) -> Job:
         return cast(Job, self._json("POST", _job_path(job) + "/retry"))
@@ -547,6 +571,16 @@ class Client:
             if not page["more"]:
                 return
             query["after"] = page["cursor"]
+
+    def _totals(self, params: dict[str, Any]) -> Mapping[Any, int] | None:
+        """Return a node's counts of the jobs that match a filter, or None if it has not counted them all."""
+        page = self._send_filtered(_Request("GET", "/v1/jobs", {**params, "order": "oldest", "limit": 1}), params)
+        counted = page.get("matched") or page["totals"]
+        if counted.get("at_least"):
+            return None
+        if "matched" in page:
+            return {"queued": counted["jobs"]}
+        return {state: count for state, count in counted.items() if params.get("state", state) == state}
 
     def _change_matching(
         self, do: str, selection: dict[str, Any] | list[str], dry_run: bool, start: dict[str, str]

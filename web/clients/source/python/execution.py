@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union, cast
 
 from .encoding import _base64, _duration, _parse_delay, _zero_if_negative
 from .errors import Error, Permanent, Retry, Snooze, _describe_with_cause, _format_trace, _group_members, log
-from .follow_ups import _allow_follow_ups
+from .follow_ups import _allow_follow_ups, _parent
 from .models import Duration
 from .options import _DAY, _check_kind
 from .timer import _Timer
@@ -134,6 +134,7 @@ class _Call:
     job: Attempt
     logger: logging.Logger = log
     _context: contextvars.Context = field(default_factory=contextvars.Context)
+    _as_parent: list[str] = field(default_factory=list)  # the value of _parent
     _task: asyncio.Task[Any] | None = None
     _logging: threading.Lock = field(default_factory=threading.Lock)  # acquired for the first failure; never released
 
@@ -144,13 +145,21 @@ class _Call:
         pid = os.getpid()
         self._context = contextvars.copy_context()
         self._context.run(_allow_follow_ups)
+        self._as_parent.append(self.job.id)
+        self._context.run(_parent.set, self._as_parent)
+
         try:
             result = self._context.run(self.handler, self.job)
         except BaseException as error:  # including sys.exit, which would silently end the thread
             _exit_if_forked(pid, error)
+            self._as_parent.clear()
             return _ungroup(error)
         _exit_if_forked(pid, SystemExit())
-        return result if inspect.isawaitable(result) else _encode_result(result)
+        if inspect.isawaitable(result):
+            return result
+
+        self._as_parent.clear()
+        return _encode_result(result)
 
     async def finish(self, awaitable: Awaitable[object]) -> _Outcome:
         import asyncio
@@ -158,7 +167,10 @@ class _Call:
         self._task = asyncio.current_task()
         if self.job.cancelled.is_set():
             self.cancel()
-        return await _InContext(self._context, _await_outcome(awaitable))
+        try:
+            return await _InContext(self._context, _await_outcome(awaitable))
+        finally:
+            self._as_parent.clear()
 
     async def run(self) -> _Outcome:
         """Call the handler on the running event loop."""

@@ -33,6 +33,7 @@ from .execution import (
     _ThreadRunner,
     _WorkerConfig,
 )
+from .follow_ups import _current_parent
 from .models import Action, Duration, Job, Schedule, Submission, _HeadersFunction, _is_due
 from .options import (
     _MAX_PRIORITY,
@@ -58,6 +59,7 @@ _FAKE_POLL = 0.001  # seconds between looks at a job that another task or thread
 # A node's limits, which FakeClient enforces.
 _RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now"
 
+_PURGED_FIELDS = ("name", "labels", "group", "unique", "parallel", "error", "output_bytes", "output_type")
 _STATES = ("queued", "leased", "completed", "failed", "cancelled", *_WAITING_STATES)
 
 
@@ -189,15 +191,46 @@ class FakeClient(Client):
         retries = options.get("retries", _DEFAULT_RETRIES)
         headers = dict(options.get("headers", {}))
         with self._lock:
+            if key not in self._by_key:
+                self._check_parent(job)
             entry = self._by_key.setdefault(key, _FakeJob(job, body, args, timeout, retries, has_delay, headers))
             if entry.job is job:
                 self._by_id[job["id"]] = entry
                 self._unfinished[job["priority"]][job["id"]] = entry
                 self._join_group(entry)
                 self.submitted.append(submission)
+            elif "purged" in entry.job:
+                raise Error(f"job {entry.job['id']} has the same key, and was purged", 409, "conflict")
             elif (entry.job["kind"], entry.input, entry.args) != (kind, body, args):
                 raise Error(f"job {entry.job['id']} has the same key, but other data", 409, "conflict")
             return entry.job.copy()
+
+    def _check_parent(self, job: Job) -> None:
+        """Refuse a job whose submitting handler's own job was purged, or was cancelled and has the same group."""
+        entry = self._by_id.get(_current_parent())
+        if entry is None:
+            return
+
+        parent = entry.job
+        if "purged" in parent:
+            raise Error(f"job {parent['id']} was purged, so its handler can submit no more jobs", 410, "parent_ended")
+        if parent["state"] == "cancelled" and "group" in job and job["group"] == parent.get("group"):
+            raise Error(f"job {parent['id']} was cancelled, so it can add no job to its group", 410, "parent_ended")
+
+    def _purge_one(self, job: Job | str) -> Job:
+        self._purge_all([job])
+        return self._find(job).job.copy()
+
+    def _purge_all(self, jobs: Sequence[Job | str]) -> None:
+        self._cancel_all(jobs)
+        with self._lock:
+            entries = {entry.job["id"]: entry for entry in map(self._find, jobs)}
+            for entry in entries.values():
+                entry.input = entry.output = b""
+            for job in [entry.job for entry in entries.values()] + [job for job in self._feed if job["id"] in entries]:
+                job["purged"] = True
+                for name in _PURGED_FIELDS:
+                    cast("dict[str, object]", job).pop(name, None)
 
     def _cancel_one(self, job: Job | str) -> Job:
         self._cancel_all([job])
@@ -216,6 +249,8 @@ class FakeClient(Client):
         entry = self._find(job)
         current = entry.job
         with self._lock:
+            if "purged" in current:
+                raise Error(f"job {current['id']} was purged, and cannot be retried", 409, "not_failed")
             if current["state"] == "failed":
                 self._reopen(entry)
             elif not entry.was_retried:
@@ -265,9 +300,15 @@ class FakeClient(Client):
             matches = [entry.job.copy() for entry in self._by_id.values() if self._matches(entry, params)]
         return (job for job in matches if datetime.fromisoformat(job["created_at"]).timestamp() >= since)
 
+    def _totals(self, params: dict[str, Any]) -> None:
+        return None
+
     def _matches(self, entry: _FakeJob, params: dict[str, Any]) -> bool:
         """Report whether a job matches a filter, apart from since."""
         job = entry.job
+        if "purged" in job:
+            return not params
+
         name = _lower_ascii(job.get("name", ""))
         error = entry.last_error if params.get("state") == "retrying" else job.get("error", "")
 
@@ -301,7 +342,7 @@ class FakeClient(Client):
         self, do: str, selection: dict[str, Any] | list[str], dry_run: bool, start: dict[str, str]
     ) -> Action:
         _check_options(start)
-        states = {"cancel": ("queued", "leased"), "retry": ("failed",), "reschedule": ("queued",)}[do]
+        states = {"cancel": ("queued", "leased"), "purge": _STATES, "retry": ("failed",), "reschedule": ("queued",)}[do]
         if isinstance(selection, list):
             ids = set(selection)
             matches = [job for job in self._matching_jobs({}) if job["id"] in ids]
@@ -312,7 +353,7 @@ class FakeClient(Client):
             matches = [job for job in self._matching_jobs(selection) if "state" in selection or job["state"] in states]
             matched = len(matches)
 
-        in_states = [job for job in matches if job["state"] in states]
+        in_states = [job for job in matches if job["state"] in states and "purged" not in job]
         changeable = [job for job in in_states if not self._exceeds_retry_delay(self._find(job), start)]
         if dry_run:
             return Action(matched=matched, changed=0, skipped=0, why="", would_change=len(changeable))
@@ -321,6 +362,8 @@ class FakeClient(Client):
             changeable += [job for job in matches if self._is_repeated(do, job)]
         if do == "cancel":
             self._cancel_all(changeable)
+        elif do == "purge":
+            self._purge_all(changeable)
         elif do == "retry":
             for job in changeable:
                 self._retry_one(job)
@@ -333,12 +376,15 @@ class FakeClient(Client):
         if len(changeable) < len(in_states):
             why = f"the job {_RETRY_DELAY_RULE}"
         elif skipped:
-            state = f"unknown or not {' or '.join(states)}" if isinstance(selection, list) else selection["state"]
+            other = "unknown" if do == "purge" else f"unknown or not {' or '.join(states)}"
+            state = other if isinstance(selection, list) else selection["state"]
             why = f"cannot {do} a job that is {state}"
         return Action(matched=matched, changed=len(changeable), skipped=skipped, why=why, would_change=None)
 
     def _is_repeated(self, do: str, job: Job) -> bool:
         """Report whether an action was already applied to a job. In a list, a node counts such a job as changed."""
+        if do == "purge":
+            return "purged" in job
         if do == "retry":
             return job["state"] != "failed" and self._find(job).was_retried
         return do == "cancel" and job["state"] == "cancelled"
@@ -365,6 +411,8 @@ class FakeClient(Client):
         return self._schedules[name].copy()
 
     def _read_output(self, job: Job) -> bytes:
+        if "purged" in job:
+            raise Error(f"job {job['id']} was purged", 409, "not_completed")
         return self._find(job).output
 
     def _work_with(self, config: _WorkerConfig) -> None:

@@ -137,7 +137,7 @@ class Filter(TypedDict, total=False):
 
 
 class Action(TypedDict):
-    """The result of cancel, retry or reschedule with a list or a filter."""
+    """The result of cancel, purge, retry or reschedule with a list or a filter."""
 
     matched: int
     changed: int
@@ -146,6 +146,16 @@ class Action(TypedDict):
     """Why the first skipped job was skipped."""
     would_change: int | None
     """Set by a dry run, unless the node is of an earlier release."""
+
+
+class Counts(TypedDict):
+    """The number of jobs in each state."""
+
+    queued: int
+    leased: int
+    completed: int
+    failed: int
+    cancelled: int
 
 
 class _ScheduleFields(TypedDict):

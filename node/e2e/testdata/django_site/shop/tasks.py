@@ -209,3 +209,12 @@ def leave_transaction(how, record=False):
         case "sql":
             db.connection.cursor().execute("BEGIN")
     Note.objects.create(key="uncommitted", text=how)
+
+
+@task(takes_context=True)
+def purge_itself_and_enqueue(context, path):
+    context.task_result.task.get_backend().client.purge(context.task_result.id)
+    try:
+        await_file.enqueue(path)
+    except workmanager.Error as error:
+        Path(path).write_text(error.code)

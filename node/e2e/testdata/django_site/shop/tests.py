@@ -407,6 +407,16 @@ class ResultTests(TransactionTestCase):
         self.assertEqual((result.status, result.args), ("FAILED", [1]))
         self.assertIs(result.errors[0].exception_class, workmanager.JobFailed)
 
+    def test_purged_task_enqueues_nothing_and_has_no_result(self):
+        result = tasks.purge_itself_and_enqueue.enqueue("refusal")
+        deadline = time.monotonic() + TIMEOUT
+        while not (Path("refusal").exists() and Path("refusal").read_text()):
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.02)
+
+        self.assertEqual(Path("refusal").read_text(), "parent_ended")
+        self.assertRaises(TaskResultDoesNotExist, backend.get_result, result.id)
+
     def test_other_ids_do_not_exist(self):
         expired = finished(tasks.echo.enqueue()).id
         self.assertRaises(exceptions.TaskResultMismatch, tasks.pop.get_result, expired)
