@@ -2,8 +2,10 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
@@ -114,6 +116,30 @@ func TestDefaults_maxBackoffBoundsTheDelay(t *testing.T) {
 		v := jobstest.Must(c.Job(t.Context(), submitToK(t, c, client.Task{Args: []string{"down"}}), 15*time.Second))
 		if v.Rank != jobs.Failed || v.Attempts != 6 {
 			t.Errorf("after 15 s: got a %s job with %d attempts, want a failure after 6", v.State(), v.Attempts)
+		}
+	})
+}
+
+func TestDefaults_outlastAnOutageOfAMinute(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		ctx, outageEnds := t.Context(), time.Now().Add(time.Minute)
+		options := client.ServeOptions{Log: slog.New(slog.DiscardHandler)}
+		startServe(t, c, options, func(context.Context, io.Reader, client.Leased) (io.Reader, error) {
+			if time.Now().Before(outageEnds) {
+				return nil, errors.New("the service is down")
+			}
+			return nil, nil
+		})
+
+		before := submitToK(t, c, client.Task{})
+		jobstest.Must(c.SetSchedule(ctx, "", "s", api.ScheduleSpec{Cron: "@yearly", Kind: "k"}))
+		jobstest.Must(c.SetLimit(ctx, "k", api.KindLimit{DefaultRetries: new(10)}))
+		scheduled := jobstest.Must(c.RunSchedule(ctx, "", "s")).ID
+
+		for id, want := range map[jobs.ID]jobs.Rank{before: jobs.Failed, scheduled: jobs.Completed, submitToK(t, c, client.Task{}): jobs.Completed} {
+			if v := jobstest.Must(c.Job(ctx, id, time.Hour)); v.Rank != want {
+				t.Errorf("a job with %d retries is %s, want %s", v.Task.Retries, v.State(), want)
+			}
 		}
 	})
 }
