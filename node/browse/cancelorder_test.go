@@ -126,7 +126,7 @@ func (m *groupModel) check(do string, f api.JobFilter, byID bool) {
 	m.load()
 	targets := m.wouldChange(do, f)
 	want := sortedIDs(targets)
-	req := api.ActionRequest{Do: do, Filter: &f}
+	req := api.ActionRequest{Do: do, Filter: &f, Expect: new(int64(len(m.all)))} // a purge of all jobs needs a bound
 	if byID {
 		// With the oldest job first, a missing sort always shows.
 		req = api.ActionRequest{Do: do}
