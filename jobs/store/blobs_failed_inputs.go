@@ -39,13 +39,15 @@ func (w *jobWriter) spareInputs(t *taskRow) error {
 	return w.tasks.save(t)
 }
 
-// yieldInputs deletes spared inputs of the owners who are short of space.
-func (s *Leases) yieldInputs(ctx context.Context) error {
+// YieldInputs deletes spared inputs of the owners who are short of space. It needs no peer. It must not run
+// concurrently with ExpireBlobs.
+func (s *Leases) YieldInputs(ctx context.Context) error {
+	refused := s.blobs.takeRefusedOwners()
 	if some, err := s.findSpared(ctx, allOwners, 1); len(some) == 0 {
 		return err
 	}
 
-	for _, owner := range s.blobs.shortOwners() {
+	for _, owner := range append(refused, s.blobs.shortOwners()...) {
 		// A search reads the rows of all owners, so it is not repeated in vain.
 		if _, hasNone := s.blobs.yieldedOwners.Load(owner); hasNone {
 			continue
@@ -71,6 +73,16 @@ func (s *Leases) yieldInputs(ctx context.Context) error {
 func (s *Leases) findSpared(ctx context.Context, owner string, limit int) ([]int64, error) {
 	rows, err := sqlrows.Collect(ctx, s.query, sparedSQL, sqlrows.Column[int64], micros(sparedDue), owner, limit)
 	return rows, s.readError("look for the inputs of old failed jobs", err)
+}
+
+// takeRefusedOwners returns the owners whose share has refused a blob since the last call. A large one is refused even if
+// the limit is not near.
+func (s *Blobs) takeRefusedOwners() (owners []string) {
+	for owner := range s.refusedOwners.Range {
+		s.refusedOwners.Delete(owner)
+		owners = append(owners, owner.(string))
+	}
+	return owners
 }
 
 // shortOwners returns the owners whose blobs count against a limit that is near. They may include allOwners.

@@ -30,6 +30,7 @@ func (s *yieldStore) fail(owner, input string) jobs.ID {
 func (s *yieldStore) expireAfter(d time.Duration) {
 	s.now = s.now.Add(d)
 	jobstest.Check(s.t, s.Leases.ExpireBlobs(s.t.Context(), s.now))
+	jobstest.Check(s.t, s.Leases.YieldInputs(s.t.Context()))
 }
 
 func TestExpireBlobs_failedJobKeepsItsInputUnlessOutputsAreKeptShorter(t *testing.T) {
@@ -65,6 +66,29 @@ func TestExpireBlobs_oldInputsOfFailedJobsBlockNoSubmit(t *testing.T) {
 	s.expireAfter(2 * time.Second)
 	s.want("", next)
 	s.wantBlob(other, "input", &small)
+}
+
+func TestExpireBlobs_oldInputsYieldToALargeSubmit(t *testing.T) {
+	s := newDefaultKeepStore(t)
+	var input string
+	var failed jobs.ID
+	for i := range 7 { // just below the mark for early deletion
+		input = strings.Repeat(string(rune('a'+i)), yieldOutput)
+		failed = s.fail("ann", input)
+	}
+	large := s.order("ann", "mail", "")
+	large.Input = s.upload(strings.Repeat("z", 3*yieldOutput))
+	defer large.Input.Release()
+
+	// A refusal in the first week is forgotten.
+	s.want(jobs.CodeLimited, large)
+	s.expireAfter(time.Second)
+	s.expireAfter(DefaultKeep)
+	s.wantBlob(failed, "input", &input)
+
+	s.want(jobs.CodeLimited, large)
+	s.expireAfter(time.Second)
+	s.want("", large)
 }
 
 func TestExpireBlobs_oldInputsYieldToALaterShortage(t *testing.T) {

@@ -79,8 +79,10 @@ WHERE ` + inEndedIndex + ` AND j.rank = 1 /* failed */ AND j.mark = 0 /* none */
 // mayLackInputs reports whether the peer may have inputs that this node lacks.
 func (s *Blobs) mayLackInputs() bool { return s.Reading().Peer != "" && s.HasProgramJobs() }
 
+const isNewDatabaseSQL = `SELECT min(started_at) > ? FROM boots`
+
 // findUncached schedules a fetch for each recently failed job whose inputs this node lacks. It includes older jobs only
-// after a start, which may have interrupted a copy. Otherwise it would keep fetching what a shortage has deleted.
+// after the start of a new database, whose first copy may have been interrupted. Any other has deleted those inputs.
 func (s *Blobs) findUncached(ctx context.Context) error {
 	if !s.mayLackInputs() {
 		s.uncached.isPartial.Store(false)
@@ -89,8 +91,15 @@ func (s *Blobs) findUncached(ctx context.Context) error {
 
 	since := micros(s.opt.Now().Add(-s.opt.KeepContents))
 	if s.uncached.isPartial.Load() && s.opt.sparesInputs() {
-		since = 0
+		var isNew bool
+		if err := s.lookup(ctx, isNewDatabaseSQL, since).Scan(&isNew); err != nil {
+			return s.readError("read the age of the database", err)
+		}
+		if isNew {
+			since = 0
+		}
 	}
+
 	ids, err := sqlrows.Collect(ctx, s.query, uncachedSQL, scanID, since)
 	s.uncached.add(ids...)
 	if err == nil {

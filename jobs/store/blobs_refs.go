@@ -341,6 +341,10 @@ func (w *refWriter) checkQuota(owner string, p space.Purpose, more ...jobs.Uploa
 	if have+size <= stop {
 		return nil
 	}
+
+	if size <= stop { // it may fit once the old inputs of failed jobs are gone
+		w.blobs.refusedOwners.Store(owner, nil)
+	}
 	return w.blobs.errQuota(owner, have, uploaded+size, m.Quota(have+size, space.Output), stop)
 }
 

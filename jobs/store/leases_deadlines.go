@@ -100,10 +100,7 @@ func (s *Leases) ExpireBlobs(ctx context.Context, now time.Time) error {
 		}
 		return len(rows), nil
 	})
-	if err != nil {
-		return err
-	}
-	return s.yieldInputs(ctx)
+	return err
 }
 
 // SetPeerClock records the peer's time, for the expiry of the blobs of jobs that end from now on.

@@ -3,6 +3,7 @@
 package pairtest
 
 import (
+	"net/http"
 	"os"
 	"testing"
 	"time"
@@ -57,6 +58,27 @@ func TestPrograms_failedJobKeepsItsInputAsLongAsItIsListed(t *testing.T) {
 		p.settle()
 		p.sleep(time.Minute)
 		p.y.retryAlone(failed)
+	}}, {name: "a start does not wait for inputs that were deleted", run: func(p *virtualPair) {
+		p.x.keepFor(time.Hour)
+		p.y.keepFor(time.Hour)
+		p.failAndAge()
+
+		p.x.blockRequests(blobRoute)
+		p.y.cfg.KeepOutputs = store.DefaultKeep
+		p.y.restart()
+		p.sleep(3 * time.Second)
+		resp, body := p.y.request("GET", "/readyz?sync=true", "")
+		p.require(resp.StatusCode == http.StatusOK, "/readyz?sync=true got %s: %s", resp.Status, body)
+	}}, {name: "an old input yields while the peer is down", run: func(p *virtualPair) {
+		large := p.failAndAge()[2]
+		p.x.crash()
+		p.sleep(time.Minute)
+		p.y.diskBytes.Store(64 << 10)
+		p.sleep(time.Minute)
+		_, err := os.Stat(p.y.blobPath(large.input))
+		p.require(os.IsNotExist(err), "y keeps an old input although space is short: %v", err)
+
+		p.x.start()
 	}}, {name: "a copy of an old input yields to a shortage", run: func(p *virtualPair) {
 		large := p.failAndAge()[2]
 		p.y.diskBytes.Store(64 << 10) // even an empty database is over budget

@@ -220,7 +220,7 @@ func (n *virtualNode) start() {
 	pipes := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	opened, err := newNode(n.cfg, node.Parts{
 		StoreDSN: unsyncedDSN + n.dsn, Log: log, Owner: &n.fuse,
-		Now: func() time.Time { return n.systemNow().Add(time.Duration(n.clockOffset.Load())) },
+		Now: n.now,
 	}, hooks.Fakes{
 		StatDisk: n.statDisk, Protocol: n.protocol,
 		Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.dialPeer(ctx) },
@@ -307,12 +307,15 @@ func (n *virtualNode) replaceDisk() {
 	n.p.logf("replace the disk of %s", n)
 	n.p.must(os.RemoveAll(n.cfg.DataDir))
 	dbtest.Init(n.p.t, n.cfg.DataDir)
-	s, err := store.Open(n.p.ctx, n.cfg.DataDir, store.Options{Node: n.cfg.Name, DSN: unsyncedDSN})
+	s, err := store.Open(n.p.ctx, n.cfg.DataDir, store.Options{Node: n.cfg.Name, DSN: unsyncedDSN, Now: n.now})
 	n.p.must(err)
 	n.p.must(s.Replica.SetPeer(n.p.ctx, n.peer.cfg.Name, n.peer.cfg.Advertise, ""))
 	n.p.must(s.Close())
 	n.start()
 }
+
+// now returns the time on the node's clock.
+func (n *virtualNode) now() time.Time { return n.systemNow().Add(time.Duration(n.clockOffset.Load())) }
 
 // setClock makes the node's clock differ from the true time by offset.
 func (n *virtualNode) setClock(offset time.Duration) {

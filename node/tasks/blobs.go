@@ -2,6 +2,7 @@ package tasks
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -40,9 +41,14 @@ func newBlobs(cfg *Config, peer *peerView) *Blobs {
 	}
 }
 
-// expire deletes the blobs that have expired by this node's clock and, in a pair, also by the peer's.
-// If space is short, old outputs then yield under the same conditions as old rows.
+// expire deletes old blobs. The old inputs of failed jobs are the first to yield to a shortage, also while the peer is down.
 func (b *Blobs) expire(ctx context.Context) error {
+	return errors.Join(b.leases.YieldInputs(ctx), b.expireByAge(ctx))
+}
+
+// expireByAge deletes the blobs that have expired by this node's clock and, in a pair, also by the peer's.
+// If space is short, old outputs then yield under the same conditions as old rows.
+func (b *Blobs) expireByAge(ctx context.Context) error {
 	now := b.now().Round(0) // only the wall clocks are compared
 	if b.pair.Paired() {
 		theirs, ok := b.pair.PeerClock()
