@@ -12,7 +12,7 @@ import (
 )
 
 // The SQL table "contents" stores blobs by hash: small attached files, and medium inputs (see content.IsMedium).
-// Its size does not say where a medium blob is: it is a file unless the table has it. A blob that a job references
+// A medium blob is a file unless the table has it. A blob that a job references
 // may move from the table to a file, but never back. So a reader that asks the table first cannot miss it.
 
 // IsFileSQL is true for the rows of the SQL table "names" whose blob should be a file. Its argument is content.SmallBytes.
@@ -94,7 +94,8 @@ func (s *Blobs) readInline(ctx context.Context, t *taskRow, c jobs.Content) (b [
 		return nil, fs.ErrNotExist
 	}
 
-	if b = t.smallBlob(c.Sum); b == nil {
+	b = t.smallBlob(c.Sum)
+	if b == nil {
 		err = s.lookup(ctx, inlineBlobSQL, c.Sum[:]).Scan(&b)
 	}
 	switch {

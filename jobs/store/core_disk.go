@@ -129,7 +129,7 @@ func (s *core) Disk() Disk { return s.disk.usage() }
 // Usage compares the contents of the database with the room for them. All sizes are in bytes.
 type Usage struct {
 	Space disk.Space // zero if unknown
-	// Inline is the size of the pages of medium inputs, which count as files, and Used that of the other pages with data.
+	// Used is the size of the pages that hold data, except for Inline, the pages of medium inputs, which count as files.
 	// Reusable is the rest of the file, which deleting jobs does not shrink.
 	Used, Inline, Reusable int64
 	// Share is the size beyond which the history yields to new jobs.

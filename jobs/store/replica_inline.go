@@ -9,7 +9,7 @@ import (
 	"workmanager/jobs/content"
 )
 
-// A medium input that the database stores travels inside the first versions of its job's row. A peer that misses
+// A medium input that the database stores is replicated inside the first versions of its job's row. A peer that misses
 // those, or has no room for the input in its database, fetches it as a file.
 
 // maxCarryingRevision is the last revision of a job whose row carries a medium input. Revision 1 may be the first

@@ -28,6 +28,7 @@ func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, comm
 	if err := c.CheckWritable(ctx, ack); err != nil {
 		return nil, err
 	}
+
 	w := c.Pair.Expect(ids) // register before the commit, because the peer may confirm before commit returns
 	if c.Pair.HasHandedOver() {
 		c.Pair.Cancel(w)
@@ -36,6 +37,7 @@ func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, comm
 	if store.IsScrubDeferred(ctx) {
 		c.Pair.DeferScrub(w)
 	}
+
 	out, err := commit()
 	if err != nil {
 		c.Pair.Cancel(w)
@@ -48,6 +50,7 @@ func (c *Committer) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, comm
 			c.Pair.SetLSeq(w, i, out[i].LSeq) // the position in this node's commit order that the peer must reach
 		}
 	}
+
 	got := c.Pair.Await(ctx, w, ack)
 	for i := range out {
 		out[i].Durability = got[min(i, len(got)-1)]

@@ -559,6 +559,7 @@ func DecodeEnd(payload []byte) (End, error) {
 		}
 		return err
 	})
+
 	switch {
 	case err != nil:
 		return End{}, err
