@@ -72,7 +72,7 @@ func (f *Files) Size(sum jobs.Value) (int64, error) {
 // A damaged copy is deleted, so that p replaces it. Comparing the bytes is cheaper than hashing them.
 func (p *partialUpload) holdStored(sum jobs.Value) (*Held, bool) {
 	f := p.files
-	if !f.has(sum) {
+	if !f.Has(sum) {
 		return nil, false
 	}
 	if !p.equals(sum) {

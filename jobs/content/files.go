@@ -203,7 +203,8 @@ func (f *Files) Count() (n int64) {
 	return n
 }
 
-func (f *Files) has(sum jobs.Value) bool {
+// Has reports whether the index has a file for the blob. It does no I/O.
+func (f *Files) Has(sum jobs.Value) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_, ok := f.sizes[sum[0]][sum]

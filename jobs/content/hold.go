@@ -126,7 +126,7 @@ func (h *Held) Release() {
 // held blob is checked again when the last hold ends. Unlinking is not synced: Sweep removes any file
 // that a power loss brings back.
 func (f *Files) Dropped(sums ...jobs.Value) {
-	sums = slices.DeleteFunc(slices.Clone(sums), func(sum jobs.Value) bool { return !f.has(sum) })
+	sums = slices.DeleteFunc(slices.Clone(sums), func(sum jobs.Value) bool { return !f.Has(sum) })
 
 	var wg sync.WaitGroup
 	for chunk := range slices.Chunk(sums, len(sums)/maxConcurrentUnlinks+1) {
@@ -170,7 +170,7 @@ func (f *Files) drop(sum jobs.Value) (isRemoved bool, err error) {
 
 // unlinkUnreferenced unlinks an unreferenced file. The blob's state is locked and has no holds.
 func (f *Files) unlinkUnreferenced(sum jobs.Value) (isRemoved bool, err error) {
-	if !f.has(sum) {
+	if !f.Has(sum) {
 		return false, nil
 	}
 	named, err := f.opt.Named(sum)

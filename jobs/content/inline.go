@@ -52,7 +52,7 @@ func (f *Files) bufferOrWriteFile(in *uploadReader, head []byte, c claim) (*Held
 
 	if size := int64(len(data)); size <= MediumBytes && f.reserveBuffer(size, c) {
 		h := &Held{Sum: sha512.Sum512(data), Size: size, Small: bytes.Clone(data), files: f}
-		if !f.has(h.Sum) { // otherwise writeFile checks the existing file, and replaces it if it is damaged
+		if !f.Has(h.Sum) { // otherwise writeFile checks the existing file, and replaces it if it is damaged
 			return h, nil
 		}
 		h.Release()

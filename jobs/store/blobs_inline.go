@@ -20,12 +20,13 @@ const IsFileSQL = `size > ? AND sum NOT IN (SELECT sum FROM contents)`
 
 const (
 	inlineBlobSQL  = `SELECT bytes FROM contents WHERE sum = ?`
-	inlineSizeSQL  = `SELECT coalesce((SELECT length(bytes) FROM contents WHERE sum = ?), 0)`
+	hasInlineSQL   = `SELECT EXISTS (SELECT 1 FROM contents WHERE sum = ?)`
 	mediumSizesSQL = `SELECT length(bytes) FROM contents WHERE length(bytes) > ?`
-	saveInlineSQL  = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT (sum) DO UPDATE SET bytes = excluded.bytes WHERE bytes <> excluded.bytes`
 
-	deleteInlineSQL = `DELETE FROM contents WHERE sum = ? RETURNING length(bytes)`
-	deleteUnusedSQL = `DELETE FROM contents WHERE sum = ?1 AND NOT EXISTS (SELECT 1 FROM names WHERE sum = ?1) RETURNING length(bytes)`
+	addInlineSQL    = `INSERT INTO contents (sum, bytes) VALUES (?, ?) ON CONFLICT (sum) DO NOTHING`
+	repairInlineSQL = `UPDATE contents SET bytes = ?2 WHERE sum = ?1 AND bytes <> ?2`
+	deleteInlineSQL = `DELETE FROM contents WHERE sum = ?`
+	deleteUnusedSQL = `DELETE FROM contents WHERE sum = ?1 AND NOT EXISTS (SELECT 1 FROM names WHERE sum = ?1)`
 )
 
 // inlineUsage is the space of medium blobs in the database, or a change of it.
@@ -112,8 +113,8 @@ func (s *Blobs) readInline(ctx context.Context, t *taskRow, c jobs.Content) (b [
 // place stores a blob that gets a reference by hash. b has its bytes, or is nil if the blob is already stored.
 // A medium blob that has a file is kept only there, so that an output that equals an input frees the input's place.
 func (w *refWriter) place(c jobs.Content, b []byte) error {
-	if content.IsMedium(c.Size) && w.holdFile(c.Sum) {
-		return w.deleteInline(deleteInlineSQL, c.Sum)
+	if content.IsMedium(c.Size) && w.blobs.files.Has(c.Sum) && w.holdFile(c.Sum) {
+		return w.deleteInline(deleteInlineSQL, c)
 	}
 	if b == nil {
 		return nil
@@ -132,25 +133,24 @@ func (w *refWriter) holdFile(sum jobs.Value) bool {
 
 // saveInline stores a blob in the table, or replaces a damaged copy.
 func (w *refWriter) saveInline(sum jobs.Value, b []byte) error {
-	if size := int64(len(b)); size > content.SmallBytes {
-		var replaced int64
-		if err := w.db.scan(&replaced, inlineSizeSQL, sum[:]); err != nil {
-			return err
-		}
-		w.inline.add(-1, replaced)
-		w.inline.add(1, size)
+	isNew, err := w.db.change(addInlineSQL, sum[:], b)
+	if err != nil {
+		return err
 	}
-	return w.db.exec(saveInlineSQL, sum[:], b)
+	if !isNew {
+		return w.db.exec(repairInlineSQL, sum[:], b)
+	}
+
+	w.inline.add(1, int64(len(b)))
+	return nil
 }
 
 // deleteInline runs deleteInlineSQL or deleteUnusedSQL.
-func (w *refWriter) deleteInline(query string, sum jobs.Value) error {
-	var size int64
-	err := w.db.scan(&size, query, sum[:])
-	if err == sql.ErrNoRows {
-		return nil
+func (w *refWriter) deleteInline(query string, c jobs.Content) error {
+	isDeleted, err := w.db.change(query, c.Sum[:])
+	if isDeleted {
+		w.inline.add(-1, c.Size)
 	}
-	w.inline.add(-1, size)
 	return err
 }
 
@@ -160,7 +160,7 @@ func (w *refWriter) deleteInlineBlobs() error {
 		if c.Size > content.MediumBytes {
 			continue
 		}
-		if err := w.deleteInline(deleteUnusedSQL, c.Sum); err != nil {
+		if err := w.deleteInline(deleteUnusedSQL, c); err != nil {
 			return err
 		}
 	}

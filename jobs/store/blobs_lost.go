@@ -120,7 +120,7 @@ func (w *refWriter) isIntact(sum jobs.Value) (bool, error) {
 	case err != nil || sha512.Sum512(b) == sum:
 		return true, err
 	}
-	return false, w.deleteInline(deleteInlineSQL, sum)
+	return false, w.deleteInline(deleteInlineSQL, jobs.Content{Sum: sum, Size: int64(len(b))})
 }
 
 // recordBlobLoss handles a lost blob of row n: an open job fails, a completed job loses its output.

@@ -76,7 +76,10 @@ func (w *jobWriter) recordChange(was *jobs.Job, r *row, copied bool) error {
 	w.counts.count(*was, *now)
 	w.rows.cacheRow(*r)
 
-	full, err := w.tasks.forFeed(r)
+	full, err := w.tasks.withBrief(r)
+	if err == nil && r.via == (jobs.ID{}) { // otherwise it is not sent
+		err = carryInput(&full, w.db.row)
+	}
 	if err != nil {
 		return err
 	}

@@ -97,17 +97,13 @@ func (w *taskWriter) withBrief(r *row) (jobs.Row, error) {
 	return out, err
 }
 
-// forFeed is withBrief for a changed row. Unless it came from the peer, it may also carry its input.
-func (w *taskWriter) forFeed(r *row) (jobs.Row, error) {
-	out, err := w.withBrief(r)
-	if err == nil && r.via == (jobs.ID{}) {
-		err = carryInput(&out, w.db.row)
+// attachBriefToLastChange completes the change of a new row. input is its upload, or nil.
+func (w *taskWriter) attachBriefToLastChange(r *row, input jobs.Upload) (err error) {
+	change := &w.rows.changed[len(w.rows.changed)-1]
+	change.Row, err = w.withBrief(r)
+	if b := smallBytes(input); len(b) > content.SmallBytes && change.Brief != nil { // as carryInput, without a query
+		change.Small = append(change.Small, b)
 	}
-	return out, err
-}
-
-func (w *taskWriter) attachBriefToLastChange(r *row) (err error) {
-	w.rows.changed[len(w.rows.changed)-1].Row, err = w.forFeed(r)
 	return err
 }
 
@@ -283,7 +279,7 @@ func (w *mergeWriter) insertProgramJob(r row, full *jobs.Row) error {
 	if err := w.addReplicatedTask(&rows[0], full); err != nil {
 		return err
 	}
-	return w.tasks.attachBriefToLastChange(&rows[0])
+	return w.tasks.attachBriefToLastChange(&rows[0], nil)
 }
 
 // addReplicatedTask is addTask for a row from the peer. The caller must attach the brief to the row's entry in

@@ -47,17 +47,18 @@ func addMediumInput(r *jobs.Row, query func(string, ...any) scanner) error {
 	return nil
 }
 
-// findMediumInput reports whether the database has the medium blob c of the peer's open row r, or can take it from r.
-func (w *refWriter) findMediumInput(r *jobs.Row, c jobs.Content) (bool, error) {
-	var stored int64
-	if err := w.db.scan(&stored, inlineSizeSQL, c.Sum[:]); err != nil || stored > 0 {
-		return true, err
+// findMediumInput is findBlob for a medium blob of an open job. It may be a file, inside r, or in the database.
+func (w *refWriter) findMediumInput(r *jobs.Row, c jobs.Content) (found bool, err error) {
+	if w.blobs.files.Has(c.Sum) && w.holdFile(c.Sum) {
+		return true, nil
 	}
 
 	i := slices.IndexFunc(r.Small, func(b []byte) bool { return int64(len(b)) == c.Size && sha512.Sum512(b) == c.Sum })
-	if i < 0 || !w.blobs.files.CanInlineCopies(w.inline.bytes+c.Size) {
-		return false, nil
+	if i >= 0 && w.blobs.files.CanInlineCopies(w.inline.bytes+c.Size) {
+		w.arrived[c.Sum] = r.Small[i]
+		return true, nil
 	}
-	w.arrived[c.Sum] = r.Small[i]
-	return true, nil
+
+	err = w.db.scan(&found, hasInlineSQL, c.Sum[:])
+	return found || w.holdFile(c.Sum), err // the index lacks a file that was put back by hand
 }

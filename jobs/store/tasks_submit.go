@@ -332,7 +332,7 @@ func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte, h *HandOff)
 	}
 
 	w.parked.markForRecheck(j.ID)
-	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.tasks.attachBriefToLastChange(r)
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.tasks.attachBriefToLastChange(r, o.Input)
 }
 
 // newTask returns the task of an order, without its group and its times.
