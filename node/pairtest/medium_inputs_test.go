@@ -73,8 +73,6 @@ func TestMediumInputs_backlogWithinItsShareDeletesNoResultOfAnotherClient(t *tes
 	t.Parallel()
 	err := runUnstartedPair(t, 1, func(p *virtualPair) {
 		b := newBacklog(p, mediumToRows, 1)
-		b.setDisks(24*mib, 0) // the history yields at 4.8 MiB
-		b.shrinkWAL()
 		b.x.cfg.MinRetention = time.Minute
 		b.start()
 
@@ -83,13 +81,18 @@ func TestMediumInputs_backlogWithinItsShareDeletesNoResultOfAnotherClient(t *tes
 		b.startWorkers()
 		b.awaitDrained()
 
+		b.x.crash()
+		b.x.disk = nil
+		b.x.diskBytes.Store(24 * mib) // a share has 3 MiB, and the history yields at 4.8 MiB
+		b.x.start()
+
 		for _, owner := range []string{"bob", "carol", "dave"} {
-			for range 2 * mib / mediumBlob { // a share has 3 MiB
+			for range 90 {
 				_, err := b.submitAs(owner, "unserved", mediumBlob)
 				b.must(err)
 			}
 		}
-		b.sleep(5 * time.Minute)
+		b.sleep(2 * time.Minute)
 
 		row := b.x.rowOf(b.accepted[0])
 		b.require(row.Rank == jobs.Completed && !row.Expired, "got %+v, want the result kept", row)
