@@ -79,6 +79,33 @@ func (s *testNode) fleetNow() api.FleetStatus {
 // hasScheduler reports whether the node's scheduler runs.
 func (s *testNode) hasScheduler() bool { return s.fleetNow().Max > 0 }
 
+func TestFleet_launchesNothingWhileTheNodeWaitsForItsPeer(t *testing.T) {
+	for name, endWait := range map[string]func(*nodePair){
+		"the peer returns":    func(d *nodePair) { d.b.start() },
+		"the mark is deleted": func(d *nodePair) { jobstest.Check(d.t, os.Remove(d.a.handover.path)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newNodePair(t, false, func(a, b *Config) { a.Cluster, b.Cluster = "test", "test" })
+				d.enqueue(d.a, 1, 1<<40, jobs.AckDefault)
+				d.a.stop()
+				d.b.stop()
+
+				cloud := newTestCloud(ec2test.Options{})
+				d.a.cloud, d.a.cfg.Fleet = cloud.of, fleet.Config{Kind: fleet.EC2, MaxWorkers: 3, Types: []string{"c7a.large"}}
+				d.a.start()
+				time.Sleep(20 * time.Second)
+				if alive, why := len(cloud.Alive()), d.a.fleetNow().Paused; alive > 0 || !strings.Contains(why, "waits for its peer") {
+					t.Errorf("got %d instances and the reason %q, want none because of the wait", alive, why)
+				}
+
+				endWait(d)
+				d.within(20*time.Second, "a launches", func() bool { return len(cloud.Alive()) > 0 })
+			})
+		})
+	}
+}
+
 func TestFleet_one_of_a_pair_leads_and_both_take_orders(t *testing.T) {
 	tier.Long(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -35,6 +35,8 @@ const (
 	fleetShareInterval = time.Second
 	// fleetRetry is the pause before another attempt to start the fleet.
 	fleetRetry = 15 * time.Second
+	// peerPollInterval is how often a fleet that waits for the peer checks for it.
+	peerPollInterval = 100 * time.Millisecond
 )
 
 // Cloud sets up and tears down an ec2.Cloud.
@@ -123,6 +125,8 @@ func (m *Manager) Run(ctx context.Context) (err error) {
 		return nil
 	}
 	defer func() { err = errors.Join(err, m.Cloud.End()) }()
+
+	m.awaitPeer(ctx)
 	s := m.startScheduler(ctx)
 	if s == nil {
 		return nil
@@ -131,6 +135,15 @@ func (m *Manager) Run(ctx context.Context) (err error) {
 	go func() { syncErr <- m.syncLoop(ctx, s) }()
 	err = s.Run(ctx)
 	return errors.Join(err, <-syncErr)
+}
+
+// awaitPeer blocks while the node waits for an absent peer after a hand-over, or until ctx is done. The node refuses all
+// workers meanwhile, so new ones would count as failed launches, and pause the fleet for longer than the wait.
+func (m *Manager) awaitPeer(ctx context.Context) {
+	for m.Pair.IsAwaitingPeer() && !m.Pair.Connected() && ctx.Err() == nil {
+		m.startError.Store(new("this node waits for its peer"))
+		_ = ctxtime.Sleep(ctx, peerPollInterval)
+	}
 }
 
 // startScheduler creates the scheduler, or returns nil if ctx is done first.
