@@ -1001,7 +1001,8 @@ function submitQuery(options) {
   delete rest.headers;
   rejectUnknown(rest);
   for (const [option, value] of Object.entries({ key: options.key, name, label, group })) checkText(option, value);
-  for (const arg of [args].flat()) checkText("an element of args", arg);
+  rejectFalse("group", group);
+  checkArgs(args);
   return {
     name: optionText(name),
     label: optionText(label),
@@ -1022,11 +1023,28 @@ function submitQuery(options) {
 /** @param {SubmitOptions} options */
 function submitKey({ key }) {
   if (key === undefined || key === null) return undefined;
+  rejectFalse("key", key);
 
   const text = wellFormedText(key).replace(/^[ \t]+|[ \t]+$/g, ""); // HTTP trims a header
-  const isMissing = !key && text !== "0"; // as text, false or NaN would be one key for unrelated jobs
-  if (text === "" || isMissing) throw invalid(`key: ${inspect(key)} is empty; give a value, or omit it`);
+  if (text === "") throw invalid(`key: ${inspect(key)} is empty; give a value, or omit it`);
   return text;
+}
+
+/**
+ * Throws if a key or group is false or NaN. As text, unrelated jobs would share it.
+ * @param {string} name
+ * @param {unknown} value
+ */
+function rejectFalse(name, value) {
+  if (value === false || Number.isNaN(value)) throw invalid(`${name}: ${value} is empty; give a value, or omit it`);
+}
+
+/** @param {unknown} args */
+function checkArgs(args) {
+  for (const arg of [args ?? []].flat()) {
+    if (arg === undefined || arg === null) throw new TypeError(`an element of args must be a string, not ${arg}`);
+    checkText("an element of args", arg);
+  }
 }
 
 /** @param {unknown} value */
@@ -1067,7 +1085,7 @@ function rescheduleQuery(options = {}) {
 async function scheduleSpec({ cron, zone = "UTC", catchUp, overlap, kind, data, label, args, priority, retries, timeout, maxBackoff, ...unknown }) {
   rejectUnknown(unknown);
   checkText("label", label);
-  for (const arg of [args].flat()) checkText("an element of args", arg);
+  checkArgs(args);
   const input = await encode(data);
   return {
     cron,

@@ -904,7 +904,7 @@ class FilterTest(NodeTest):
 
     def test_empty_key_is_refused_but_none_means_no_key(self):
         for client in self.client, workmanager.FakeClient():
-            for key in "", " ", b"", False:
+            for key in "", " ", b"", False, math.nan:
                 with self.assertRaisesRegex(workmanager.Error, "^key: .* is empty"):
                     client.submit(self.kind, key=key)
                 with self.assertRaisesRegex(workmanager.Error, "^key: .* is empty"):
@@ -913,6 +913,15 @@ class FilterTest(NodeTest):
 
             jobs = [client.submit(self.kind, key=key) for key in (None, None, 0, 0, "0")]
             self.assertEqual(len({job["id"] for job in jobs}), 3)
+
+    def test_missing_group_or_argument_is_not_sent_as_text(self):
+        for client in self.client, workmanager.FakeClient():
+            for group in False, math.nan:
+                self.assertRaisesRegex(workmanager.Error, "^group: .* is empty", client.submit, self.kind, group=group)
+            self.assertRaisesRegex(TypeError, "args must be a string, not None", client.submit, self.kind, args=[None])
+            self.assertEqual(list(client.jobs(kind=self.kind)), [])
+
+            self.assertEqual(client.submit(self.kind, group=0, args=[0, False, ""])["group"], "0")
 
     def test_no_method_ignores_a_guard(self):
         for client in self.client, workmanager.FakeClient():

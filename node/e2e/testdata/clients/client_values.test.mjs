@@ -200,6 +200,17 @@ test("an empty key is refused, but undefined and null mean no key", async () => 
   }
 });
 
+test("a missing group or argument is not sent as text", async () => {
+  for (const queue of [direct, new FakeClient()]) {
+    const kind = randomUUID();
+    for (const group of [false, NaN]) await assert.rejects(queue.submit(kind, 1, { group }), /group: .* is empty/);
+    for (const arg of [undefined, null]) await assert.rejects(queue.submit(kind, 1, { args: ["a", arg] }), /args must be a string/);
+    assert.ok((await queue.jobs({ kind }).next()).done);
+
+    assert.equal((await queue.submit(kind, 1, { group: 0, args: [0, false, ""] })).group, "0");
+  }
+});
+
 test("an empty filter value is refused", async () => {
   for (const queue of [direct, new FakeClient()]) {
     const job = await queue.submit(randomUUID());

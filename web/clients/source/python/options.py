@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import math
 import re
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -107,12 +108,17 @@ def _normalize_option(name: str, value: Any) -> object:
         return [_option_text(arg) if isinstance(arg, bytes) else str(arg) for arg in value]
     if name in _DURATION_RANGES:
         return _duration(_zero_if_negative(value) if name == "delay" else value)
+
+    is_false = value is False or (isinstance(value, float) and math.isnan(value))
+    if is_false and name in ("key", "group"):  # as text, unrelated jobs would share it
+        raise _invalid(f"{name}: {value} is empty; give a value, or omit it")
+
     text = _option_text(_timestamp(value) if name == "run_at" else value)
     if name == "key":
         if text == object.__repr__(value):  # another object may get the same address
             raise TypeError(f'key must be a string, not {text}; example: "acct-7"')
         text = text.strip(" \t")  # HTTP trims a header
-        if not text or value is False:  # as text, False would be one key for unrelated jobs
+        if not text:
             raise _invalid(f"key: {value!r} is empty; give a value, or omit it")
     return _whole_number(text) if name in _MAX_INTEGERS else text
 
@@ -328,6 +334,8 @@ def _arg_list(args: Sequence[str]) -> list[str] | None:
         raise TypeError(f"args must be a list of strings, such as [{args!r}]")
     values = list(args)
     for value in values:
+        if value is None:
+            raise TypeError("an element of args must be a string, not None")
         _check_text("an element of args", value)
     return values or None
 
