@@ -97,6 +97,31 @@ func TestDashboard_screensOfKinds(t *testing.T) {
 	}
 }
 
+func TestDashboard_setsTheDefaultsOfAKind(t *testing.T) {
+	m := newTeam(t)
+	m.call("mara", "POST", "v1/kinds/mail/jobs", "")
+	m.call("operator", "PUT", "v1/kinds/mail/limit", `{"concurrency":4,"default_max_backoff":"10m","default_timeout":90}`, "Content-Type", "application/json")
+	m.login("operator")
+	m.open("#/kind/mail")
+	m.holds(time.Minute, `document.querySelector("#default_timeout")?.value === "90s"`)
+
+	m.fill("#default_retries", "101"+kb.Enter)
+	m.says("#limits .error", "101 is not from 0 to 100")
+
+	m.fill("#default_retries", "0")
+	m.fill("#default_timeout", " "+kb.Enter)
+	m.says("body", "The limit and the defaults are saved.")
+	m.checkPage(t, "a kind with defaults")
+	got := strings.TrimSpace(string(m.call("mara", "GET", "v1/kinds/mail/limit", "").Body))
+	if want := `{"concurrency":4,"default_retries":0,"default_max_backoff":"10m"}`; got != want {
+		t.Errorf("got the limit %s, want %s", got, want)
+	}
+
+	m.login("mara")
+	m.open("#/kind/mail")
+	m.says("#limits", "Default retries: 0. Default max backoff: 10m. An operator")
+}
+
 func TestDashboard_retriesGroupsAndSchedules(t *testing.T) {
 	m := newTeam(t)
 	var first api.Job

@@ -14,7 +14,8 @@ import { Schedules } from "./schedules.js";
 
 /**
  * @typedef {import("./activity.js").DelayedJob} DelayedJob
- * @typedef {{concurrency?: number, rate?: string, fair?: boolean}} Limit
+ * @typedef {{default_retries?: number, default_max_backoff?: string, default_timeout?: number}} Defaults
+ * @typedef {{concurrency?: number, rate?: string, fair?: boolean} & Defaults} Limit
  * @typedef {{queued: number, leased: number, failed: number, completed: number, cancelled: number}} Totals
  * @typedef {{kind: string, program?: string, totals: Totals, workers: string[], delayed?: number, retrying?: number, overdue?: number, limit?: Limit}} Kind
  * @typedef {{job: {id: string}, when: string, note?: unknown}} Row
@@ -81,11 +82,35 @@ function OpenJobs({ kind, activity }) {
   <//>`;
 }
 
+/** @type {{name: keyof Defaults, label: string, unset: string, unit: string}[]} */
+const defaultFields = [
+  { name: "default_retries", label: "Default retries", unset: "2", unit: "" },
+  { name: "default_max_backoff", label: "Default max backoff", unset: "1m", unit: "" },
+  { name: "default_timeout", label: "Default timeout", unset: "none", unit: "s" },
+];
+
+/** @param {Defaults} limit */
+function defaultTexts(limit) {
+  return Object.fromEntries(defaultFields.map(({ name, unit }) => [name, name in limit ? limit[name] + unit : ""]));
+}
+
+/**
+ * Returns the members that change a kind's defaults. It omits the unchanged ones, which an older node would refuse.
+ * @param {Defaults} limit
+ * @param {Record<string, string>} texts
+ */
+function changedDefaults(limit, texts) {
+  const old = defaultTexts(limit);
+  const changed = Object.entries(texts).filter(([name, typed]) => typed.trim() !== old[name]);
+  return Object.fromEntries(changed.map(([name, typed]) => [name, /^\s*\d+\s*$/.test(typed) ? Number(typed) : typed.trim() || null]));
+}
+
 /** @param {{url: string, limit: Limit}} props */
 function LimitForm({ url, limit }) {
   const [concurrency, setConcurrency] = useState(String(limit.concurrency ?? ""));
   const [rate, setRate] = useState(limit.rate ?? "");
   const [fair, setFair] = useState(Boolean(limit.fair));
+  const [defaults, setDefaults] = useState(defaultTexts(limit));
   const [error, setError] = useState("");
   /** @param {Event} e */
   const save = async (e) => {
@@ -96,8 +121,9 @@ function LimitForm({ url, limit }) {
       return;
     }
     const wanted = { concurrency: Number(concurrency), rate: rate.trim(), fair: fair || undefined }; // an older node refuses the field "fair"
+    const changes = changedDefaults(limit, defaults);
     try {
-      await call("PUT", url, wanted);
+      await call("PUT", url, { ...wanted, ...changes });
     } catch (refusal) {
       if (isLatest()) setError(refusal instanceof Error ? refusal.message : String(refusal));
       return;
@@ -105,7 +131,8 @@ function LimitForm({ url, limit }) {
     if (!isLatest()) return;
 
     setError("");
-    notify(wanted.concurrency || wanted.rate || fair ? "The limit is saved." : "The limit is removed.");
+    if (Object.keys(changes).length > 0) notify("The limit and the defaults are saved.");
+    else notify(wanted.concurrency || wanted.rate || fair ? "The limit is saved." : "The limit is removed.");
     refresh();
   };
   /** @param {(value: string) => void} set */
@@ -115,10 +142,12 @@ function LimitForm({ url, limit }) {
       <input type="text" id="concurrency" inputmode="numeric" placeholder="no limit" autocomplete="off" value=${concurrency} onInput=${onInput(setConcurrency)} /></div>
     <div><label for="rate">Starts per period</label>
       <input type="text" id="rate" placeholder="no limit" autocomplete="off" aria-describedby="rate-hint" value=${rate} onInput=${onInput(setRate)} /></div>
+    ${defaultFields.map(({ name, label, unset }) => html`<div><label for=${name}>${label}</label>
+      <input type="text" id=${name} placeholder=${unset} autocomplete="off" value=${defaults[name]} onInput=${onInput((typed) => setDefaults({ ...defaults, [name]: typed }))} /></div>`)}
     <label for="fair"><input type="checkbox" id="fair" checked=${fair} onChange=${() => setFair(!fair)} /> Fair: jobs with different labels take turns</label>
     <button type="submit" class="primary">Save</button>
   </form>
-  <p class="hint" id="rate-hint">Write a rate as 100/1m or 5/s. Limits hold over all workers and both nodes.</p>
+  <p class="hint" id="rate-hint">Write a rate as 100/1m or 5/s. Limits hold over all workers and both nodes. Defaults apply to new jobs that omit the option.</p>
   <${Problem} error=${error} />`;
 }
 
@@ -129,10 +158,12 @@ function Limits({ k }) {
   const isOperator = state.you.role === "operator";
   const limit = describeLimit(k.limit ?? own);
   const summary = [limit, own?.fair && "fair"].filter(Boolean).join(", ");
+  const texts = defaultTexts(own ?? {});
+  const defaults = defaultFields.filter(({ name }) => texts[name]).map(({ name, label }) => `${label}: ${texts[name]}. `);
   return html`<${Card} id="limits" title="Limits" aside=${isOperator && html`<span class="sub">${summary ? "now " + summary : "none now"}</span>`}>
     <${Problem} error=${error} />
     ${isOperator && own && html`<${LimitForm} key=${JSON.stringify(own)} url=${url} limit=${own} />`}
-    ${!isOperator && html`<p class="empty">${limit ? `Limited to ${limit}.` : "None."} ${own?.fair && "Labels take turns. "}An operator sets the limits.</p>`}
+    ${!isOperator && html`<p class="empty">${limit ? `Limited to ${limit}.` : "None."} ${own?.fair && "Labels take turns. "}${defaults}An operator sets the limits.</p>`}
   <//>`;
 }
 
