@@ -11,7 +11,7 @@ const (
 	FailingFor  = 15 * time.Minute
 )
 
-// FailureStreak has the jobs of a kind that have failed since the last one completed. Methods return a changed copy.
+// FailureStreak has a kind's jobs that have failed since the last one completed. Methods return a changed copy.
 type FailureStreak struct {
 	Jobs   []ID      // the latest, at most FailingJobs
 	LastAt time.Time // when the last of Jobs failed

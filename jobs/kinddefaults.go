@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// KindDefaults are the options that an operator has set for the jobs of a kind that omit them. A zero field sets nothing.
+// KindDefaults are the options that a kind's jobs get if their submit omits them. A zero field sets nothing.
 type KindDefaults struct {
 	Retries    *int
 	MaxBackoff time.Duration
 	Timeout    time.Duration
 }
 
-// DefaultsOf returns the defaults for the jobs of a kind, given limits that are sorted by kind. NAME@VERSION gets
+// DefaultsOf returns a kind's defaults, given limits that are sorted by kind. NAME@VERSION gets
 // from NAME each default that it lacks.
 func DefaultsOf(limits []KindLimit, kind string) (d KindDefaults) {
 	name, _, _ := strings.Cut(kind, "@")

@@ -235,7 +235,8 @@ func (j Job) Purge(now time.Time) (Job, bool) {
 		return j, false
 	}
 	j, _ = j.Cancel(now)
-	j.V1, j.Result, j.Err, j.Checkpoint = Value{}, Value{}, "", Progress{}
+	j.Err = ""
+	j.V1, j.Result, j.Checkpoint = Value{}, Value{}, Progress{}
 	j.Keep, j.Rungs, j.ResumedFrom, j.Restarts, j.Retries = 0, "", 0, 0, 0
 	j.Verified, j.Missing, j.Expired, j.Purged = false, false, false, true
 	return j, true

@@ -75,7 +75,7 @@ type limitBody struct {
 	DefaultTimeout    json.RawMessage `json:"default_timeout"`
 }
 
-// apply sets the limits of l, and changes those of its defaults that b has.
+// apply sets the limits of l, and changes the defaults that b has.
 func (b *limitBody) apply(l *jobs.KindLimit) (err error) {
 	l.Concurrency, l.Fair = b.Concurrency, b.Fair
 	if b.Rate != "" {

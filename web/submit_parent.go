@@ -32,7 +32,8 @@ func readParents(r *http.Request) (parents []jobs.ID, err error) {
 
 	for text := range strings.SplitSeq(header, ",") {
 		var id jobs.ID
-		if text = strings.TrimSpace(text); text != "" {
+		text = strings.TrimSpace(text)
+		if text != "" {
 			id, err = jobs.ParseID(text)
 		}
 		if err != nil {

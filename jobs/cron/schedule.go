@@ -90,7 +90,9 @@ func (j *SlotJob) IsReplaced() bool { return j.Rank == jobs.Cancelled && j.Task.
 func (s *Status) ApplyDefaults(d jobs.KindDefaults) {
 	o := s.ManualJob(jobs.ID{})
 	d.Apply(&o)
-	s.Retries, s.Timeout, s.MaxBackoff = o.Retries, o.Needs.Timeout, o.MaxBackoff
+	s.Retries = o.Retries
+	s.Timeout = o.Needs.Timeout
+	s.MaxBackoff = o.MaxBackoff
 }
 
 // IsFailing reports whether the latest slot has no job, or the newest job that ended has failed or was replaced.

@@ -91,7 +91,7 @@ func (s *core) scrub() error {
 	return err
 }
 
-// findPagesToWipe returns those of scrubPages pages that have data in unused space. pages is the size of the file.
+// findPagesToWipe reads scrubPages pages, and returns the ones with data in unused space. pages is the size of the file.
 func (s *core) findPagesToWipe(ctx context.Context, first, pages int64) ([]int64, error) {
 	var found []int64
 	err := s.eachRow(ctx, pagesSQL, func(r scanner) error {
@@ -168,7 +168,7 @@ func DeferScrub(ctx context.Context) context.Context {
 // IsScrubDeferred reports whether ctx comes from DeferScrub.
 func IsScrubDeferred(ctx context.Context) bool { return ctx.Value(deferScrubKey{}) != nil }
 
-// LastPurge returns a number that changes with each purge. What was read before it changed may have been erased.
+// LastPurge returns a number that changes with each purge, so that a cache of jobs' data can be invalidated.
 func (s *JobTable) LastPurge() int64 { return s.purged.Load() }
 
 // hasPurge reports whether one of the effects was a purge.

@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs/space"
 )
 
-// submitter is what the context of a submit tells about its sender.
+// submitter describes the sender of a submit, as read from its context.
 type submitter struct {
 	purpose space.Purpose
 	parent  jobs.ID // see jobs.WithParent
@@ -28,8 +28,8 @@ func (w *intakeWriter) checkParent(by submitter, owner, group string) (refusal, 
 	}
 	r, found, err := w.rows.get(by.parent)
 	parent := &r.job
-	isVisible := (by.view == "" || by.view == parent.Owner) && !jobs.Reserved(parent.Kind)
-	if err != nil || !found || !isVisible {
+	isForeign := by.view != "" && by.view != parent.Owner
+	if err != nil || !found || isForeign || jobs.Reserved(parent.Kind) {
 		return nil, err
 	}
 

@@ -17,7 +17,7 @@ type kindList struct {
 	mu      sync.RWMutex // guards the rest against readers; the writer alone changes it
 	open    int64        // the open jobs of all kinds, including registry entries
 	sorted  []jobs.KindCount
-	streaks map[string]jobs.FailureStreak // only those of the full length
+	streaks map[string]jobs.FailureStreak // by kind; only streaks of the full length
 	lost    int64                         // the lost attempts of all kinds, including those that no longer have jobs
 }
 

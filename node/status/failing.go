@@ -31,7 +31,7 @@ func (r *Reader) addFailingKinds(ctx context.Context, st *api.Status) error {
 	return nil
 }
 
-// commonestError returns an example of the most frequent error of the jobs, or "". It reads the jobs anew each time,
+// commonestError returns an example of the most frequent error of the jobs, or "". It reads the jobs for each status,
 // so that a purge removes their errors from the status.
 func (r *Reader) commonestError(ctx context.Context, ids []jobs.ID) (text string, _ error) {
 	counts, most := map[string]int{}, 0

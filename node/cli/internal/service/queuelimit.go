@@ -122,7 +122,8 @@ func parseDefaultFlags(c *cli.Context) (limit api.KindLimit, _ error) {
 			return -1, nil
 		}
 		d, ok := timetext.ParseDuration(text, most)
-		if c.IsSet(name) && (!ok || d < time.Millisecond || d > most) {
+		isValid := ok && d >= time.Millisecond && d <= most
+		if c.IsSet(name) && !isValid {
 			return 0, term.Usagef("invalid --%s %q; give a duration from 1ms to %.0fh, such as 10m, or unset", name, text, most.Hours())
 		}
 		return d, nil
@@ -156,7 +157,10 @@ func applyLimitFlags(c *cli.Context, cl *client.Client, kind string, defaults ap
 	}
 
 	limit := defaults
-	limit.Concurrency, limit.Rate, limit.Fair = old.Concurrency, old.Rate, old.Fair
+	limit.Concurrency = old.Concurrency
+	limit.Rate = old.Rate
+	limit.Fair = old.Fair
+
 	if c.IsSet("concurrency") {
 		limit.Concurrency = c.Int("concurrency")
 	}

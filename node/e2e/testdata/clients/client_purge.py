@@ -8,6 +8,7 @@ import threading
 import unittest
 import uuid
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -44,7 +45,7 @@ class ClientTest(unittest.TestCase):
     def test_count_and_purge_take_the_filters_of_cancel(self) -> None:
         queue, label, idle = self.queue, self.label, self.kind + "-idle"
         failed = queue.submit(self.kind, label=label, name="ann.jpg", key=label, retries=0)
-        self.run_attempt(lambda job: open(job.name))
+        self.run_attempt(lambda job: Path(job.name).read_bytes())
         queue.cancel(queue.submit(idle, label=label))
         queue.submit(idle, label=label)
         queue.submit(idle, label=label, delay="1h")
@@ -91,7 +92,8 @@ class ClientTest(unittest.TestCase):
             (queue.cancel, (refused, "ok")),
             (queue.purge, (refused, refused)),
         ]
-        for action, want in cases:
+        for case in cases:
+            action, want = case
             got: set[tuple[str, str]] = set()
             queue.submit(self.kind, group=self.label, parallel=True)
             self.run_attempt(submit_all)

@@ -415,7 +415,7 @@ class ResultTests(TransactionTestCase):
             time.sleep(0.02)
 
         self.assertEqual(Path("refusal").read_text(), "parent_ended")
-        self.assertRaises(TaskResultDoesNotExist, backend.get_result, result.id)
+        self.assertRaises(exceptions.TaskResultDoesNotExist, backend.get_result, result.id)
 
     def test_other_ids_do_not_exist(self):
         expired = finished(tasks.echo.enqueue()).id
