@@ -25,6 +25,7 @@
 //	submit_submission.go  the steps that all routes share, and the data of a hash job
 //	submit.go             POST /v1/jobs; submit_json.go reads the members of a JSON job
 //	submit_headers.go     reads the headers that a job carries to its handler
+//	submit_parent.go      reads which job's handler submits
 //	submit_enqueue.go     PUT /enqueue
 //	submit_kind.go        POST /v1/kinds/{kind}/jobs
 //	submit_raw.go         POST /v1/jobs/raw: a line of JSON, and then the input
@@ -43,7 +44,7 @@
 //	browse_failures.go    failed and retrying jobs, by cause
 //	browse_*.go           a kind's activity, a run's heartbeats, logs, and timelines
 //	schedules.go          cron schedules
-//	kindlimits.go         a kind's limit on concurrency or rate
+//	kindlimits.go         a kind's limit on concurrency or rate, and its defaults
 //
 // Workers:
 //

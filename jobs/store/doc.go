@@ -72,6 +72,7 @@
 // [JobTable] has the rows of all jobs, and everything specific to hash jobs:
 //
 //	jobs_enqueue.go            accepts hash jobs
+//	jobs_parent.go             refuses the submits of a purged or cancelled job's handler
 //	jobs_insert.go             inserts rows into the table jobs
 //	jobs_facts.go              changes jobs by a function, as a cancellation or a retry does
 //	jobs_change.go             keeps a job's row, task, blobs and counters in step

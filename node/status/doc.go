@@ -16,4 +16,5 @@
 //	explain.go        explains a hash job; explain_program.go explains a program job
 //	explain_group.go  why a job is held; blobs.go names a missing blob
 //	cron.go           the schedule of a job, and the schedules that are failing
+//	failing.go        the kinds whose latest jobs have all failed
 package status
