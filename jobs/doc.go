@@ -111,9 +111,9 @@
 //	output.go      outputs that are too large, or refused for lack of space; log.go has the stored ends of stdout and stderr
 //	group.go       groups and unique jobs; sequence.go keeps a batch's lines in order
 //	kindlimit.go   a kind's limit on concurrency and rate; rate.go parses a rate
-//	kinddefaults.go  a kind's default options; failurestreak.go has its latest failures; parent.go names the job that submits
 //	limiter.go     enforces that limit across both nodes; startlog.go counts the recent starts
-//	pause.go       paused kinds
+//	pause.go       paused kinds; kinddefaults.go has a kind's default options, and failurestreak.go its latest failures
+//	parent.go      the job whose handler submits
 //	program.go     registered programs; handlers.go has those that run as handlers
 //	backlog.go     the unfinished work of a kind; estimate.go predicts how long it takes
 //	invocation.go  the heartbeat of a run; source.go locates a local run's job in its journal

@@ -31,9 +31,7 @@ func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if b.parents, err = readParents(r); err != nil {
-		return err
-	}
+	b.parents = readParents(r)
 	c, err := b.parseChunk(body)
 	if err != nil {
 		return err

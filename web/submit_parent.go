@@ -12,34 +12,26 @@ import (
 // batchRequest.serveJobs.
 func withParent(next handler) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		parents, err := readParents(r)
-		if err != nil {
-			return err
-		}
-		if len(parents) == 1 {
+		if parents := readParents(r); len(parents) == 1 {
 			r = r.WithContext(jobs.WithParent(r.Context(), parents[0]))
 		}
 		return next(w, r)
 	}
 }
 
-// readParents reads the header api.HeaderParent. An empty element of its list gives the zero ID.
-func readParents(r *http.Request) (parents []jobs.ID, err error) {
+// readParents reads the header api.HeaderParent. An element of its list that is not an ID names no job, and gives the zero ID.
+func readParents(r *http.Request) (parents []jobs.ID) {
 	header := r.Header.Get(api.HeaderParent)
 	if header == "" {
-		return nil, nil
+		return nil
 	}
 
 	for text := range strings.SplitSeq(header, ",") {
-		var id jobs.ID
-		text = strings.TrimSpace(text)
-		if text != "" {
-			id, err = jobs.ParseID(text)
-		}
+		id, err := jobs.ParseID(strings.TrimSpace(text))
 		if err != nil {
-			return nil, jobs.Invalid("header", api.HeaderParent, "type_error.uuid", "%q is not the ID of a job", jobs.Clip(text))
+			id = jobs.ID{}
 		}
 		parents = append(parents, id)
 	}
-	return parents, nil
+	return parents
 }
