@@ -23,7 +23,7 @@ test("lone calls and large inputs go alone, and concurrent calls of equal ack sh
   const { queue, requests } = await startProxy(t);
   await queue.submit("a");
   await queue.submit("a");
-  await times(3, () => queue.submit("a", Buffer.alloc(17 << 10)));
+  await times(3, () => queue.submit("a", Buffer.alloc(33 << 10)));
   assert.ok(!requests.some(isBatch));
   const jobs = await times(20, (i) => queue.submit("a", i, { name: `${i}`, ack: i % 2 ? "local" : undefined }));
   jobs.forEach((job, i) => assert.equal(job.name, `${i}`));
