@@ -89,6 +89,7 @@ import { inspect, types } from "node:util";
  * @property {JobContent} [output]
  * @property {string} [stderr_tail]
  * @property {string} [error_key]
+ * @property {string} [folded_error_key]
  * @property {number} [behind]
  * @property {boolean} [behind_at_least]
  * @property {number} [cost]
