@@ -57,12 +57,17 @@ func (t *Table) chooseSeparator(head []byte, isCutOff bool) (rune, error) {
 	}
 
 	var named, even []rune // named has those that give the most names
+	var rivals []rune      // those other than the comma that split the first row
 	mostNames := 1
 	for _, comma := range separators {
 		first, isEven := readSample(head, comma, isCutOff)
 		if isEven && strings.ContainsRune(evenSeparators, comma) {
 			even = append(even, comma)
 		}
+		if len(first) > 1 && comma != ',' {
+			rivals = append(rivals, comma)
+		}
+
 		switch names := t.countNames(first); {
 		case names > mostNames:
 			named, mostNames = []rune{comma}, names
@@ -72,8 +77,6 @@ func (t *Table) chooseSeparator(head []byte, isCutOff bool) (rune, error) {
 	}
 
 	const hint = "choose one with --colsep, as in --csv --colsep '%s'"
-	firstLine, _, _ := bytes.Cut(bytes.TrimLeft(head, "\r\n"), []byte("\n"))
-	other := bytes.IndexAny(firstLine, ";\t|")
 	switch {
 	case len(named) == 1:
 		return named[0], nil
@@ -81,9 +84,9 @@ func (t *Table) chooseSeparator(head []byte, isCutOff bool) (rune, error) {
 		return even[0], nil
 	case len(even) > 1:
 		return 0, fmt.Errorf("%w, %q and %q; "+hint, errSeveralFit, even[0], even[1], spellSeparator(even[1]))
-	case other >= 0 && len(named) == 0:
+	case len(rivals) > 0 && len(named) == 0:
 		return 0, fmt.Errorf("the separator is unclear: no comma, semicolon or tab splits the rows evenly, and the first has %q; "+hint,
-			firstLine[other], spellSeparator(rune(firstLine[other])))
+			rivals[0], spellSeparator(rivals[0]))
 	}
 	return ',', nil
 }

@@ -103,6 +103,8 @@ func TestTable_neverGuessesASeparator(t *testing.T) {
 		"a,b\nc\n":                "a",
 		"a\nb;c\n":                "a",
 		"a,b|c\n":                 "a",
+		"\"a;b\"\nc\n":            "a;b",
+		"\"a|b\",c\nd\n":          "a|b",
 		evenRows + "c\n":          "a",
 	} {
 		table := &Table{List: List{Paths: []string{Stdin}, Stdin: strings.NewReader(text)}}
