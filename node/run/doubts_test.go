@@ -278,13 +278,9 @@ func TestRun_commandFileIsWatchedAgainAfterItsRun(t *testing.T) {
 		m.runLogged(t, cfg, script, "abc")
 		m.runLogged(t, cfg, script, "")
 		writeFile(t, "db", "edited\n")
-		switch {
-		case cfg.Update:
-			m.runLogged(t, cfg, script, "abc")
-			m.runLogged(t, cfg, script, "")
-		case cfg.Key != "":
+		if cfg.Update || cfg.Key != "" {
 			m.runLogged(t, cfg, script, "", "db changed")
-		default:
+		} else {
 			cfg.Inputs = abc
 			m.expectRefusal(t, cfg, "db changed", sh(logsJob+script)...)
 		}

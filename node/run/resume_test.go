@@ -178,6 +178,32 @@ func TestRun_updateRerunsAfterAChangedCommand(t *testing.T) {
 		m.runLogged(t, cfg, "echo 2 >>{}", "", "the command changed")
 		expectFile(t, "a", "a\n1\n")
 	})
+	m.test(t, "a file that the jobs write only warns", func(t *testing.T) {
+		const script = "cat ref; sh add {} db"
+		cfg := Config{Update: true, Out: "{}.out"}
+		writeFile(t, "add", "echo $1 >>$2")
+		writeFile(t, "ref", "old")
+		writeFile(t, "db", "")
+		m.runLogged(t, cfg, script, "abc")
+
+		remove(t, "db")
+		m.runLogged(t, cfg, script, "", "db changed")
+		writeFile(t, "db", "another program's row\n")
+		m.runLogged(t, cfg, script, "", "db changed")
+
+		writeFile(t, "ref", "new")
+		m.runLogged(t, cfg, script, "abc")
+	})
+	m.test(t, "a file that the jobs write repeats no job of an unfinished run", func(t *testing.T) {
+		cfg := Config{Update: true, Out: "{}.out", Inputs: abc}
+		command := sh("test {} != c && sh add {} db")
+		writeFile(t, "add", "echo $1 >>$2")
+		m.run(t, 1, cfg, command...)
+
+		writeFile(t, "db", "")
+		expectWarning(t, m.run(t, 1, cfg, command...), "db changed")
+		expectFile(t, "db", "")
+	})
 	m.test(t, "a cell names the result", func(t *testing.T) {
 		for i, word := range []string{"1", "2", "3"} {
 			cfg := csvRows(t, "x,a\ny,new\n")

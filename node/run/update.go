@@ -167,7 +167,7 @@ func (c *updateChecker) readResult(j *JobSpec, f journal.File, u *rules.UpdateFa
 	case r.Writer == nil:
 	case r.Writer.State == journal.Done:
 		r.Changes = c.findChanges(r.Writer.Author)
-		r.ChangedFiles = c.tracker.version.selectFiles(r.Changes)
+		r.ChangedFiles = c.selectReadFiles(r.Writer.Author, r.Changes)
 		if hasDroppedCell(c.tracker.command, j, r.Writer.Author.Programs) {
 			r.Changes = rules.MergeNames(r.Changes, []string{emptyCellChange})
 		}
@@ -189,6 +189,13 @@ func (c *updateChecker) findChanges(author *journal.Author) []string {
 		c.changes.Store(author, names)
 	}
 	return names.([]string)
+}
+
+// selectReadFiles returns the files among the changes since an author's attempts, without those that jobs write. Running
+// the jobs again after a change of such a file, as of a log or a database, would repeat their edits.
+func (c *updateChecker) selectReadFiles(author *journal.Author, changes []string) []string {
+	isWritten := func(name string) bool { return c.tracker.results.HasChangedInRun(author, name) }
+	return slices.DeleteFunc(c.tracker.version.selectFiles(changes), isWritten)
 }
 
 // isPartMissing reports whether a file that a successful attempt of the job wrote for one of its patterns no longer exists.

@@ -269,9 +269,7 @@ func TestRun_logAfterShellNameIsNoChangedScript(t *testing.T) {
 			expectWarning(t, run(isFresh), "")
 		}
 		writeFile(t, "run.log", "edited\n")
-		if sum := run(false); sum.Before != 0 {
-			t.Errorf("got %+v, want all jobs to run after the edit", sum)
-		}
+		expectWarning(t, run(false), "run.log changed")
 	})
 }
 

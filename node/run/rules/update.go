@@ -42,7 +42,8 @@ type ResultFacts struct {
 	// file is judged by its age.
 	Writer  *journal.Attempt
 	Changes []string // the files and variables of the command that have changed since Writer
-	// ChangedFiles is Changes without variables and programs on the PATH, which may change without affecting a result.
+	// ChangedFiles is Changes without variables, programs on the PATH and files that jobs write. Those may change without
+	// affecting a result.
 	ChangedFiles []string
 	IsInUse      bool // the file is the job's input, or Writer is still running
 }
