@@ -25,9 +25,10 @@ const (
 	wipePages  = 256
 
 	// pagesSQL names each page, because sqlite_dbpage answers a range by stepping through the whole file.
+	// It skips overflow and free pages, which begin with a zero. unusedSpace chooses among the others.
 	pagesSQL = `
 WITH RECURSIVE p(n) AS (SELECT ?1 UNION ALL SELECT n + 1 FROM p WHERE n < ?2)
-SELECT pgno, data FROM p CROSS JOIN sqlite_dbpage ON pgno = n WHERE substr(data, 1, 1) = x'0d' /* tableLeaf */`
+SELECT pgno, data FROM p CROSS JOIN sqlite_dbpage ON pgno = n WHERE substr(data, 1, 1) <> x'00'`
 	pageSQL = `SELECT data FROM sqlite_dbpage WHERE pgno = ?`
 	wipeSQL = `UPDATE sqlite_dbpage SET data = ? WHERE pgno = ?`
 
