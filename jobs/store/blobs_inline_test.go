@@ -327,3 +327,28 @@ SELECT count(*) FROM contents WHERE sum NOT IN (SELECT sum FROM names) OR sum IN
 		t.Fatalf("%s: got %d outputs or unused blobs in the database, %v", where, stray, err)
 	}
 }
+
+// A client's upload of the same bytes makes a file beside the copy in the database.
+//
+// Guarantee: damaged-blobs.
+func TestInline_damagedCopyDoesNotHideAnIntactFile(t *testing.T) {
+	t.Parallel()
+	s := keptInputStore{newQuotaStore(t)}
+	input := strings.Repeat("x", mediumInput)
+	id := s.submit(input)
+
+	upload := jobstest.Must(s.Blobs.Upload(t.Context(), strings.NewReader(input), mediumInput))
+	jobstest.Check(t, s.Blobs.KeepUpload(t.Context(), "ann", upload))
+	upload.Release()
+
+	const damage = "UPDATE contents SET bytes = zeroblob(length(bytes))"
+	jobstest.Check(t, s.write(t.Context(), 1, func(w *writer) error { return w.db.exec(damage) }))
+	jobstest.Must(s.Blobs.VerifyBlobs(t.Context(), jobs.Value{}, 1<<20))
+
+	if readInput(t, s.Store, id) != input {
+		t.Error("got another input")
+	}
+	if got := s.Blobs.FileBytes(); got != mediumInput {
+		t.Errorf("got %d bytes of the room taken, want %d", got, mediumInput)
+	}
+}

@@ -110,17 +110,16 @@ func (w *refWriter) rowsWithLostBlob(sum jobs.Value, inRow int64) (rows []int64,
 
 // isIntact reports whether a blob is on this node, and deletes a damaged inline blob.
 func (w *refWriter) isIntact(sum jobs.Value) (bool, error) {
-	if w.holdFile(sum) {
-		return true, nil
-	}
+	hasFile := w.holdFile(sum)
+
 	var b []byte
 	switch err := w.db.scan(&b, inlineBlobSQL, sum[:]); {
 	case err == sql.ErrNoRows:
-		return false, nil
+		return hasFile, nil
 	case err != nil || sha512.Sum512(b) == sum:
 		return true, err
 	}
-	return false, w.deleteInline(deleteInlineSQL, jobs.Content{Sum: sum, Size: int64(len(b))})
+	return hasFile, w.deleteInline(deleteInlineSQL, jobs.Content{Sum: sum, Size: int64(len(b))})
 }
 
 // recordBlobLoss handles a lost blob of row n: an open job fails, a completed job loses its output.

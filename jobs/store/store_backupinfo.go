@@ -23,7 +23,7 @@ type BackupInfo struct {
 	Bytes   int64     `json:"bytes"` // size of the database and the blobs
 	SHA256  string    `json:"-"`
 
-	// Contents is the number of blobs stored as files: inputs and outputs over 4 KiB.
+	// Contents is the number of blobs stored as files: the inputs and outputs that are not in the database.
 	Contents     int64 `json:"contents,omitempty"`
 	ContentBytes int64 `json:"content_bytes,omitempty"`
 	Lacking      int64 `json:"-"` // blobs that jobs reference and the backup lacks

@@ -1,6 +1,6 @@
 // Package backup creates, checks, rotates and restores backups of a data directory.
 //
-// A backup is one file with three parts: the SQLite database, the blob files (jobs' inputs and outputs over 4 KiB,
+// A backup is one file with three parts: the SQLite database, the blob files (jobs' larger inputs and outputs,
 // "contents" in code), and a trailer line with a JSON description and the SHA-256 of all preceding bytes. Truncation,
 // extension and any other change are therefore detected. Every release can restore a backup that has no blobs.
 // The trailer also has checksums of the database alone, with which Salvage verifies that only blobs are damaged.
