@@ -25,6 +25,9 @@ import (
 // What runs keep using must not expire, and no history needs anything else for a week. So days matter only to the results
 // of lines in a run that has failed.
 
+// historyDays is how long the history keeps a job.
+const historyDays = 30
+
 // nightGaps lists the days before each of some runs of one command. They add up to more than the 7 days for
 // which outputs are kept, or the 30 days of records.
 var nightGaps = [][]int{{6, 6}, {14, 14, 14}, {16, 16}}

@@ -44,6 +44,7 @@ type oracleModel struct {
 	variables string                      // what the present run's programs get of $LR
 
 	editors          map[string]bool // by jobID: an input has changed during a success
+	days             int             // how many have passed
 	hasReplacedNeeds bool            // a match of --needs has changed during a job
 	mayHaveUnwritten bool            // a success may have left an old result in place
 	// isUnspecified means that the model has given up: the rules allow more than one outcome.
@@ -351,7 +352,7 @@ func (m *oracleModel) run(e oracleEvent, names []string) *prediction {
 	}
 	m.variables = m.describeVariables(e)
 	if e.days > 0 {
-		m.passDays()
+		m.passDays(e.days)
 	}
 	flags := m.flags(e)
 	updates := slices.Contains(flags, "--update")
@@ -697,6 +698,8 @@ func (m *oracleModel) settleResults(p *prediction, e oracleEvent, name string, a
 		} else if last != a && (last.hasStaleResult || m.isOutdated(name, result, last)) {
 			last.hasStaleResult = true
 		} else {
+			// Once the history has expired, nothing shows that the job wrote a file that the user has edited.
+			m.isUnspecified = m.isUnspecified || last != a && m.days > historyDays
 			m.claim(name, result, a)
 		}
 	}

@@ -36,7 +36,8 @@ func (m *oracleModel) isRefused(e oracleEvent, names []string) bool {
 }
 
 // passDays makes the results old that a run has kept when it ended with failures.
-func (m *oracleModel) passDays() {
+func (m *oracleModel) passDays(days int) {
+	m.days += days
 	for _, attempts := range m.results {
 		for _, a := range attempts {
 			a.isOld = a.hasSeenFailure

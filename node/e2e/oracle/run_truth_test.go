@@ -61,7 +61,9 @@ func (t *oracleTruth) results(name string) (paths []string) {
 func (t *oracleTruth) isExcused(name string) bool {
 	hasRun := slices.Contains(strings.Split(t.actual.file("../ctl/ran").content, "\n"), name)
 	isRewritten := hasRun && !t.is("backend", "worker") // a worker that shares the disk may have made the edit
-	isEdited := func(path string) bool { return !isRewritten && strings.HasPrefix(t.actual.file(path).content, name+":v") }
+	isEdited := func(path string) bool {
+		return !isRewritten && strings.HasPrefix(t.actual.file(path).content, name+":v")
+	}
 	isRemoved := func(path string) bool { return t.removed[t.actual.dir+path] && !t.actual.file(path).exists() }
 	if t.is("second", "hidden") && t.is("backend", "copy") { // the host does not get it
 		return true
