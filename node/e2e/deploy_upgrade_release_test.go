@@ -135,7 +135,7 @@ func TestUpgrade_workersOfTheLastReleaseGetMediumInputs(t *testing.T) {
 
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	for kind, worker := range map[string][]string{
-		"go": {buildCommit(t, lastRelease), "worker", "--node", n.URL(""), "--kind", "go", "--", "cat"},
+		"go": {buildCommit(t, lastRelease), "worker", "--node", n.URL(""), "--kind", "go=cat"},
 		"py": {"python3", filepath.Join(dir, "echo.py"), n.URL("")},
 		"js": {"node", filepath.Join(dir, "echo.mjs"), n.URL("")},
 	} {
