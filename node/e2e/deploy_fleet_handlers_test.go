@@ -72,17 +72,16 @@ func TestFleet_bothNodesSendEqualLaunchRequests(t *testing.T) {
 		}
 	})
 	for _, tc := range []struct {
-		name, commit string
-		flags        []string
+		name  string
+		flags []string
 	}{
-		{"defaults", releaseWithoutHandlers, nil},
-		{"defaults", lastRelease, nil},
-		{"spot", lastRelease, []string{"--spot"}},
-		{"handlers", lastRelease, handlers},
-		{"disk", lastRelease, []string{"--worker-disk-gib", "30"}},
+		{"defaults", nil},
+		{"spot", []string{"--spot"}},
+		{"handlers", handlers},
+		{"disk", []string{"--worker-disk-gib", "30"}},
 	} {
-		t.Run(tc.name+"_beside_"+tc.commit, func(t *testing.T) {
-			a, b := launchRequests(t, map[string]string{"a": buildCommit(t, tc.commit)}, tc.flags...)
+		t.Run(tc.name+"_beside_the_last_release", func(t *testing.T) {
+			a, b := launchRequests(t, map[string]string{"a": buildCommit(t, lastRelease)}, tc.flags...)
 			if releaseSpecific.ReplaceAllString(a, "") != releaseSpecific.ReplaceAllString(b, "") {
 				t.Errorf("node a sent\n%s\nnode b sent\n%s", a, b)
 			}

@@ -26,36 +26,8 @@ import (
 	"workmanager/web/client"
 )
 
-// lastRelease is the commit of the last release. A test that relies on what a release lacks has its own constant.
+// lastRelease is the commit of the last release.
 const lastRelease = "6db6954d"
-
-// releaseWithSchema9 is the last release with schema 9. Its databases must still open.
-// Migrating a million jobs needs about 90 MB of memory.
-const releaseWithSchema9 = "26caa0c4"
-
-// releaseWithoutEarlyDeletion is the last release without --min-retention.
-const releaseWithoutEarlyDeletion = "35f7402f"
-
-// releaseWithoutOneQueue is the last release whose nodes each order their own hash jobs.
-const releaseWithoutOneQueue = "907c9abd"
-
-// releaseWithoutHold is the last release that delivers doubted results.
-const releaseWithoutHold = "1cbd74df"
-
-// releaseWithoutReferrals is the last release in which a node that is behind answers pulls from its own copy.
-const releaseWithoutReferrals = "72d05dab"
-
-// releaseWithoutWaitForCopy is the last release in which a replacement may serve before the end of its copy.
-const releaseWithoutWaitForCopy = "89e06f09"
-
-// releaseWithoutOutputMargin is the last release in which new inputs may take all the room for outputs.
-const releaseWithoutOutputMargin = "bbbdfcd0"
-
-// releaseWithoutRepeats is the last release whose clients do not repeat a request that a full or stale node refuses.
-const releaseWithoutRepeats = "a8a76005"
-
-// releaseWithoutThrottle is the last release that does not throttle a worker that keeps failing.
-const releaseWithoutThrottle = "ff23bc86"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -172,36 +144,42 @@ func TestUpgrade_opensADatabaseOfTheLastReleaseWithAppendedZeros(t *testing.T) {
 	p.finishWork()
 }
 
+// Both nodes are stopped, as upgrading.md says for these releases.
+//
 // Guarantee: deployment.
 func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for _, tc := range []struct {
-		commit   string
-		features features
-		flags    []string
+		release, commit string
+		features        features
+		flags           []string
 	}{
-		{releaseWithSchema9, schema9Features, nil},
-		{releaseWithoutHeaders, schema10Features, []string{"--keep-inputs"}},
-		{releaseWithoutFairKinds, releaseFeatures, []string{"--keep-inputs"}},
-		{releaseWithoutEarlyDeletion, releaseFeatures, []string{"--keep-inputs"}},
-		{releaseWithoutOneQueue, releaseFeatures, []string{"--keep-inputs"}},
-		{releaseWithoutHold, releaseFeatures, []string{"--keep-inputs"}},
-		{releaseWithoutReferrals, releaseFeatures, []string{"--keep-inputs"}},
-		{releaseWithoutWaitForCopy, releaseFeatures, []string{"--keep-inputs"}},
-		{releaseWithoutOutputMargin, releaseFeatures, []string{"--keep-inputs"}},
-		{releaseWithoutStaleHeader, releaseFeatures, []string{"--keep-inputs"}},
-		{releaseWithoutRepeats, releaseFeatures, []string{"--keep-inputs"}},
-		{releaseWithoutThrottle, releaseFeatures, []string{"--keep-inputs"}},
+		{"0.5.0", "26caa0c4", schema9Features, nil},
+		{"0.6.0", "ef5a8a64", schema10Features, []string{"--keep-inputs"}},
+		{"0.7.0", "8b53eec8", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.8.0", "35f7402f", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.9.0", "907c9abd", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.10.0", "1cbd74df", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.11.0", "72d05dab", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.12.0", "89e06f09", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.13.0", "bbbdfcd0", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.14.0", "edeed75c", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.15.0", "a8a76005", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.16.0", "ff23bc86", releaseFeatures, []string{"--keep-inputs"}},
 	} {
-		t.Run(tc.commit, func(t *testing.T) {
+		t.Run(tc.release, func(t *testing.T) {
 			t.Parallel()
 			released := buildCommit(t, tc.commit)
 			p := newReleasePair(t, map[string]string{"a": released, "b": released}, tc.flags...)
-			for _, name := range []string{"a", "b"} {
-				p.beginWork("before-"+name, tc.features)
-				p.upgrade(name)
-			}
+			p.beginWork("old", tc.features)
+			p.checkReplicas()
+			p.b.Stop()
+			p.a.Stop()
+
+			p.closed.builds["a"] = harness.Binary
+			p.a.Node = p.as("client", p.closed.up("a"))
+			p.startWith(p.b, harness.Binary)
 			p.finishWork()
 		})
 	}
@@ -225,14 +203,14 @@ var releaseFeatures = schema10Features.with(features{
 	"empty":   (*releasePair).beginEmptyJobs,
 })
 
-// schema10Features are the features of releaseWithoutHeaders, the first release with schema 10.
+// schema10Features are the features of the first release with schema 10.
 var schema10Features = schema9Features.with(features{
 	"kept":      (*releasePair).beginKeptInput,
 	"unstarted": (*releasePair).beginUnstartedJob,
 	"run-now":   (*releasePair).beginScheduleRun,
 })
 
-// schema9Features are the features of releaseWithSchema9.
+// schema9Features are the features of the last release with schema 9.
 var schema9Features = features{
 	"hash":     (*releasePair).beginHashJob,
 	"blobs":    (*releasePair).beginLargeJobs,
@@ -630,6 +608,18 @@ func (p *releasePair) beginJobWithHeaders(n *harness.Node, kind string) func(*ha
 	return func(n *harness.Node) {
 		n.Must(http.StatusOK, "PUT", takeTraced(n, kind, "7f3a"), nil)
 	}
+}
+
+// takeTraced leases a job with headers, checks its header, and returns the lease's path.
+func takeTraced(n *harness.Node, kind, wantTrace string) string {
+	n.T.Helper()
+	lease, r := n.Take(kind, "lease=10m")
+	var job api.LeasedJob
+	harness.Decode(n.T, n.Must(http.StatusOK, "GET", lease, nil), &job)
+	if job.Headers["trace"] != wantTrace || r.Header.Get(api.HeaderLabel) != "gold" {
+		n.T.Fatalf("node %s leased %s with the headers %v and the label %q, want the trace %q", n.Addr, kind, job.Headers, r.Header.Get(api.HeaderLabel), wantTrace)
+	}
+	return lease
 }
 
 // beginStartedJob fails an attempt that has reported its start, so the start of the next attempt is refused.

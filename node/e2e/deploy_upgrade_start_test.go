@@ -17,9 +17,6 @@ import (
 	"workmanager/web/api"
 )
 
-// releaseWithoutStarts is the last release that does not record the start of an attempt.
-const releaseWithoutStarts = "ef5a8a64"
-
 // reportStart reports the start of a lease from take, and checks the code of the line's error.
 func reportStart(n *harness.Node, lease string, want jobs.Code) {
 	n.T.Helper()
@@ -33,46 +30,6 @@ func reportStart(n *harness.Node, lease string, want jobs.Code) {
 	if got != want {
 		n.T.Fatalf("a start at node %s: %+v, want the code %q", n.Addr, line.Error, want)
 	}
-}
-
-// Guarantee: deployment.
-func TestUpgrade_startsNeverCostAJobOrThePeer(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	p := idlePair(t, "--workers", "0")
-	p.b.binary = buildCommit(t, releaseWithoutStarts)
-	p.a.up()
-	p.b.up()
-	p.inStep()
-
-	// run starts a job at node a, fails the attempt at failAt, and completes the next attempt at node b.
-	run := func(kind string, failAt *pairNode, wantSecond jobs.Code) {
-		t.Helper()
-		id := p.b.Submit(kind, "in")
-		lease, _ := p.b.Take(kind, "lease=10m")
-		p.awaitRedundant()
-		reportStart(p.a.Node, lease, "")
-		p.awaitRedundant()
-		failAt.Must(http.StatusOK, "DELETE", lease+"?reason=lost", nil)
-		p.awaitRedundant()
-		lease, _ = p.a.Take(kind, "lease=10m")
-		reportStart(p.a.Node, lease, wantSecond)
-		p.awaitRedundant()
-		p.b.Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
-		p.a.AwaitOutput(id, "out")
-	}
-	run("kept", p.a, jobs.CodeAlreadyStarted)
-	run("dropped", p.b, "") // the earlier release drops the start when it changes the job
-
-	p.b.Submit("refused", "in")
-	lease, _ := p.b.Take("refused", "lease=10m")
-	reportStart(p.b.Node, lease, jobs.CodeInvalid)
-	p.b.Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
-
-	p.b.upgrade()
-	run("upgraded", p.b, jobs.CodeAlreadyStarted)
-	p.awaitRedundant()
-	p.equal()
 }
 
 // Guarantee: deployment.

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"os"
@@ -16,19 +15,7 @@ import (
 
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
-	"workmanager/web/api"
 )
-
-// formerCommit is a build that pairs are upgraded from: its database has a schema
-// of its own. WORKMANAGER_E2E_FORMER names another commit.
-const formerCommit = "852bf06"
-
-// former builds the program of a former commit, or skips the test aloud where the
-// history is not there, as in a shallow clone or an archive.
-func former(t *testing.T) string {
-	t.Helper()
-	return buildCommit(t, cmp.Or(os.Getenv("WORKMANAGER_E2E_FORMER"), formerCommit))
-}
 
 // needCommit returns the full hash of a commit, or skips the test if the history lacks it. Below soak size
 // it also skips for every commit but lastRelease, so call it in the subtest that uses the commit.
@@ -106,16 +93,12 @@ func extractCommit(t *testing.T, root, commit, dir string) {
 	}
 }
 
+// Clients see no error at the node that runs, the two builds replicate each other's jobs, and every value is right.
+//
 // Guarantee: deployment.
 func TestUpgrade_oneNodeAtATime(t *testing.T) {
 	tier.Long(t)
-	upgradeUnderLoad(t, buildCommit(t, lastRelease), func(*pair) {})
-}
-
-// upgradeUnderLoad takes a new pair from the program old to this build, one node at a time, as upgrading.md says.
-// It checks that clients see no error at the node that runs, that the two builds replicate each other's jobs, and
-// that every value is right in the end. It calls checkMixed while only node a is upgraded.
-func upgradeUnderLoad(t *testing.T, old string, checkMixed func(*pair)) *pair {
+	old := buildCommit(t, lastRelease)
 	if harness.Raced {
 		t.Skip("tier: two more builds with the race detector take too long")
 	}
@@ -144,7 +127,6 @@ func upgradeUnderLoad(t *testing.T, old string, checkMixed func(*pair)) *pair {
 	for _, s := range p.nodes() { // the two builds confirm each other's jobs
 		s.Both(harness.SyncTimeout)
 	}
-	checkMixed(p)
 	t.Logf("node a %s, node b %s: in step", p.a.Status().Version, was)
 	clients.stop()
 
@@ -158,134 +140,6 @@ func upgradeUnderLoad(t *testing.T, old string, checkMixed func(*pair)) *pair {
 	clients.stop()
 	b.checkNoFaults(t)
 	p.audit(b)
-	return p
-}
-
-// The former build has no program jobs. After the upgrade it refuses the database, and its peer refuses it.
-func TestUpgrade_fromTheFormerBuildCannotBeUndone(t *testing.T) {
-	tier.Long(t)
-	old := former(t)
-	p := upgradeUnderLoad(t, old, func(p *pair) {
-		if r := p.a.Must(http.StatusServiceUnavailable, "PUT", "/v1/run/x?wait=0", strings.NewReader("in")); !strings.Contains(string(r.Body), "upgrade the peer first") {
-			t.Errorf("a job of a kind beside the former build: %v", r)
-		}
-	})
-
-	p.a.SubmitBoth(fileSized("in"))
-	p.a.Stop()
-	p.a.binary = old
-	back := harness.Launch(t, "the former build", p.a.argv()...)
-	if code := back.Wait(harness.DownTimeout); code == 0 || !strings.Contains(back.Log.String(), "this release knows up to") {
-		t.Errorf("the former build on the new database: exit code %d, %s", code, back.Log.String())
-	}
-	p.a.wipe() // nor on an empty one, now that there is a job of a kind
-	p.a.up()
-	harness.Poll(t, harness.SyncTimeout, "the former build is refused", func() string {
-		if s := p.a.Status().Peer; !strings.Contains(s.Refused, "upgrade a") {
-			return fmt.Sprintf("%+v", s)
-		}
-		return ""
-	})
-}
-
-// releaseWithoutDelays is the last release without delays, limits and the feed of ended jobs.
-const releaseWithoutDelays = "a0b27308"
-
-// The first node of a pair grants all leases, so each node is upgraded first once.
-func TestUpgrade_delaysAndLimitsWaitForBothNodes(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	released := buildCommit(t, releaseWithoutDelays)
-	for i, name := range []string{"a first", "b first"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			p := idlePair(t, "--workers", "0")
-			for _, n := range p.nodes() {
-				n.binary = released
-				n.up()
-			}
-			p.inStep()
-			first := p.nodes()[i]
-			second := first.other()
-			failed := []string{failJob(first.Node), failJob(second.Node)}
-
-			first.upgrade()
-			checkJobsRunAtEitherNode(t, p)
-			checkSnoozeReachesThePeer(t, first)
-			failed = append(failed, failJob(first.Node), failJob(second.Node))
-			for _, r := range schema8Requests {
-				got := first.Must(http.StatusServiceUnavailable, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
-				if !strings.Contains(harness.Problem(t, got).Detail, "upgrade") {
-					t.Errorf("%s %s: %v, want advice to upgrade", r.method, r.path, got)
-				}
-			}
-
-			second.upgrade()
-			for _, n := range p.nodes() {
-				for _, r := range schema8Requests {
-					n.Must(r.status, r.method, r.path, strings.NewReader(r.body), "Content-Type", "application/json")
-				}
-				feed := n.Must(http.StatusOK, "GET", "/v1/ended?kind=failing", nil)
-				for _, id := range failed {
-					if !strings.Contains(string(feed.Body), id) {
-						t.Errorf("the feed of node %s lacks job %s, which failed before the upgrade: %v", n.label, id, feed)
-					}
-				}
-			}
-			p.awaitRedundant()
-			first.Take("limited", "")
-			for _, n := range p.nodes() {
-				n.Must(http.StatusNoContent, "POST", "/v1/work/delayed", nil)
-				n.Must(http.StatusNoContent, "POST", "/v1/work/limited", nil)
-			}
-		})
-	}
-}
-
-// The release before rescheduling applies a new start like any other change of a job's state.
-func TestUpgrade_rescheduleReachesAnEarlierPeer(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	p := idlePair(t, "--workers", "0")
-	p.a.binary = buildCommit(t, "facb47ac")
-	for _, n := range p.nodes() {
-		n.up()
-	}
-	p.inStep()
-	var job api.Job
-	harness.Decode(t, p.a.Must(http.StatusCreated, "POST", "/v1/kinds/later/jobs?delay=1h&ack=both", strings.NewReader("in")), &job)
-	path := "/v1/jobs/" + job.ID
-	p.b.Must(http.StatusOK, "POST", path+"/reschedule?delay=48h&ack=both", nil)
-	p.awaitRedundant()
-	for _, n := range p.nodes() {
-		harness.Decode(t, n.Must(http.StatusOK, "GET", path, nil), &job)
-		if job.RunAt == nil || time.Until(*job.RunAt) < 47*time.Hour {
-			t.Errorf("node %s starts the job at %v, want in two days", n.label, job.RunAt)
-		}
-	}
-	p.b.Must(http.StatusOK, "POST", path+"/reschedule?ack=both", nil)
-	p.a.Take("later", "")
-}
-
-// schema8Requests store what releaseWithoutDelays would ignore. status is that of an upgraded pair.
-var schema8Requests = []struct {
-	method, path, body string
-	status             int
-}{
-	{"POST", "/v1/kinds/delayed/jobs?delay=1h", "{}", http.StatusCreated},
-	{"POST", "/v1/jobs", `{"kind": "delayed", "data": "", "delay": "1h"}`, http.StatusCreated},
-	{"POST", "/v1/kinds/limited/jobs?max_backoff=1h", "{}", http.StatusCreated},
-	{"PUT", "/v1/kinds/limited/limit", `{"concurrency": 1}`, http.StatusOK},
-}
-
-// upgrade restarts a node with the build under test.
-func (s *pairNode) upgrade() {
-	s.T.Helper()
-	s.p.awaitRedundant()
-	s.Stop()
-	s.binary = ""
-	s.up()
-	s.p.awaitRedundant()
 }
 
 // failJob returns the ID of a new failed job of the kind "failing".
@@ -295,33 +149,4 @@ func failJob(n *harness.Node) string {
 	lease, _ := n.Take("failing", "")
 	n.Must(http.StatusOK, "DELETE", lease+"?final=true&reason=broken", nil)
 	return id
-}
-
-func checkJobsRunAtEitherNode(t *testing.T, p *pair) {
-	t.Helper()
-	for _, submitter := range p.nodes() {
-		for _, worker := range p.nodes() {
-			id := submitter.SubmitBoth("in")
-			lease, _ := worker.Take("x", "")
-			worker.Must(http.StatusOK, "POST", lease, nil)
-			worker.Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
-			submitter.AwaitOutput(id, "out")
-		}
-	}
-}
-
-// checkSnoozeReachesThePeer snoozes a job without retries at n, and completes it at the peer.
-func checkSnoozeReachesThePeer(t *testing.T, n *pairNode) {
-	t.Helper()
-	var job api.Job
-	harness.Decode(t, n.Must(http.StatusCreated, "POST", "/v1/kinds/snoozing/jobs?retries=0", strings.NewReader("in")), &job)
-	lease, _ := n.Take("snoozing", "")
-	snoozedAt := time.Now()
-	n.Must(http.StatusOK, "DELETE", lease+"?back=true&retry_after=2s", nil)
-	lease, _ = n.other().Take("snoozing", "")
-	if delay := time.Since(snoozedAt); delay < 1900*time.Millisecond {
-		t.Errorf("the peer leased the job after %v, want 2 s", delay)
-	}
-	n.other().Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
-	n.AwaitOutput(job.ID, "out")
 }

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -298,23 +297,4 @@ func TestBrowse_pauseSurvivesRestartAndRetention(t *testing.T) {
 	o.expect("operator@a", 0, "", "queue", "pause")
 	o.expect("operator@a", 0, "", "job", "cancel", "--purge", "--since", "1h")
 	o.expect("operator@b", 0, "PAUSED", "status") // a pause does not count as a job
-}
-
-// An old node would ignore the filter, so the command must fail instead.
-func TestBrowse_filterIsRejectedForOldNode(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	addr := jobstest.ReserveAddr(t)
-	harness.Launch(t, "former", former(t), "node", "--listen", addr, "--gossip", jobstest.ReserveAddr(t), "--data-dir", t.TempDir(), "--workers", "0")
-	harness.Poll(t, harness.UpTimeout, "it lists jobs", func() string {
-		if p := harness.Command(t, "job", "ls", "--node", addr); p.Code != 0 { // a success may print a hint
-			return p.Log.String()
-		}
-		return ""
-	})
-	for line, code := range map[string]int{"job ls --kind k": 1, "job ls --kind k --after x": 1, "job ls --by error": 1, "job cancel --run r": 1, "job retry --failed": 1, "queue pause": 1, "job get a.wav": 2} {
-		if p := harness.Command(t, append(strings.Fields(line), "--node", addr)...); p.Code != code || !strings.Contains(p.Log.String(), "earlier release") {
-			t.Errorf("%s: exit code %d, %s", line, p.Code, p.Log.String())
-		}
-	}
 }

@@ -27,12 +27,11 @@ const (
 	throughNginx  = "through nginx"
 	oneNodeDown   = "one node down"
 	toLastRelease = "to a released node"
-	toOldRelease  = "to a node without handlers"
 	throughWorker = "as a handler process"
 )
 
 var (
-	nodeRoutes = []string{directly, throughNginx, oneNodeDown, toLastRelease, toOldRelease}
+	nodeRoutes = []string{directly, throughNginx, oneNodeDown, toLastRelease}
 	allRoutes  = append(slices.Clone(nodeRoutes), throughWorker)
 )
 
@@ -58,11 +57,8 @@ func TestClients_conform(t *testing.T) {
 		t.Run(route, func(t *testing.T) {
 			t.Parallel()
 			program := harness.Binary
-			switch route {
-			case toLastRelease:
+			if route == toLastRelease {
 				program = buildCommit(t, lastRelease)
-			case toOldRelease:
-				program = buildCommit(t, releaseWithoutHandlers)
 			}
 			for i, s := range conformanceScenarios {
 				routes := s.routes

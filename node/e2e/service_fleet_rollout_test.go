@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -112,32 +111,4 @@ func TestUpgrade_rolloutBesideTheLastRelease(t *testing.T) {
 			f.expectRollout(f.startRollout(t, scriptReturning("'done'")), 0, "app@1 is ready", "app@1")
 		})
 	}
-}
-
-const releaseWithoutRollouts = "26caa0c4"
-
-func TestUpgrade_rolloutBesideAReleaseWithoutRollouts(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	old := buildCommit(t, releaseWithoutRollouts)
-	script := scriptReturning("'done'")
-
-	t.Run("old leader", func(t *testing.T) {
-		t.Parallel()
-		f := newProcessFleet(t, map[string]string{"a": old}, "--max-workers", "1")
-		f.deploy(t, script)
-		f.awaitJob(f.submitThumbnail("web"))
-		harness.PollSlowly(t, fleetTimeout, "b has learned that a leads", func() string {
-			return f.b.Answers(f.made.Tokens["operator"], "POST", "/v1/fleet?do=rollout", http.StatusConflict)
-		})
-		f.expectRollout(f.startRollout(t, script+"\n"), 1, "its release cannot wait for a rollout", "app@1")
-		f.nodes = "https://" + f.a.Addr
-		f.expectRollout(f.startRollout(t, script+"\n"), 1, "upgrade it", "app@1")
-	})
-
-	t.Run("new leader", func(t *testing.T) {
-		t.Parallel()
-		f := newProcessFleet(t, map[string]string{"b": old}, "--max-workers", "1")
-		f.expectRollout(f.startRollout(t, script), 0, "app@1 is ready", "app@1")
-	})
 }

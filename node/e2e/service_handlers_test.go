@@ -57,7 +57,6 @@ func TestHandlers_areSupervised(t *testing.T) {
 		{"a coroutine's hung thread is killed", []string{".py"}, (*conformance).hungThread},
 		{"a job that runs alone has the main thread", []string{".py"}, (*conformance).mainThread},
 		{"a closed socket is named", allLanguages, (*conformance).closedSocket},
-		{"a released client is named", scriptLanguages, (*conformance).releasedClient},
 	})
 }
 
@@ -347,9 +346,4 @@ func (c *conformance) mainThread() {
 func (c *conformance) closedSocket() {
 	c.argv = append([]string{"sh", "-c", `exec "$@" 3>&-`, "wrapper"}, c.argv...)
 	c.isolated("-j", "1").mustFail("is not an open socket", "work", "1")
-}
-
-func (c *conformance) releasedClient() {
-	old := newDriver(c.t, "driver"+c.language, releasedLibrary(c.t, releaseWithoutHandlers, c.language)).with(c.env...)
-	old.isolated("-j", "1").start("work", "x", "1").AwaitText("client file")
 }

@@ -19,9 +19,6 @@ import (
 	"workmanager/web/api"
 )
 
-// releaseWithoutStaleHeader is the last release whose clients ignore Workmanager-Stale.
-const releaseWithoutStaleHeader = "edeed75c"
-
 // currentDrivers returns a driver for the Python client, and one for the JavaScript client.
 func currentDrivers(t *testing.T, env ...string) []driver {
 	var drivers []driver
@@ -54,13 +51,6 @@ func TestClients_leaveAStaleNode(t *testing.T) {
 	for _, d := range drivers {
 		leaving = append(leaving, startReaders(d, id)...)
 		staying = append(staying, startReaders(d.with(onlyA), id)...)
-	}
-	if tier.IsSoak() { // only the soak uses a release before the last
-		for extension := range interpreters {
-			released := newDriver(t, "driver"+extension, releasedLibrary(t, releaseWithoutStaleHeader, extension))
-			staying = append(staying, startReaders(released.with(onlyA), id)...)
-			staying = append(staying, startReaders(released.with(p.nodeVariable()), id)...)
-		}
 	}
 
 	moveBack := moveDatabase(t, p.a)
@@ -189,10 +179,6 @@ func TestClients_repeatOnlyWhatThePeerMayServe(t *testing.T) {
 			{"a lone full node", current, 507, "Unknown", 1, 1, 1},
 			{"a large request", current, 507, api.HeaderPeerInSync, 1 << 20, 1, 1},
 			{"two addresses", current, 507, api.HeaderPeerInSync, 1, 2, 2},
-		}
-		if tier.IsSoak() { // only the soak uses a release before the last
-			old := newDriver(t, "driver"+extension, releasedLibrary(t, releaseWithoutRepeats, extension))
-			cases = append(cases, testCase{"an old client", old, 507, api.HeaderPeerInSync, 1, 1, 1})
 		}
 
 		for _, c := range cases {

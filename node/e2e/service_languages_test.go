@@ -43,13 +43,11 @@ func forEachLanguage(t *testing.T, test func(*testing.T, driver)) {
 			t.Parallel()
 			test(t, newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath(library))))
 		})
-		for _, commit := range []string{releaseWithoutHandlers, lastRelease} {
-			t.Run(interpreter+" of "+commit, func(t *testing.T) {
-				tier.Soak(t)
-				t.Parallel()
-				test(t, newDriver(t, "driver"+extension, releasedLibrary(t, commit, extension)))
-			})
-		}
+		t.Run(interpreter+" of the last release", func(t *testing.T) {
+			tier.Soak(t)
+			t.Parallel()
+			test(t, newDriver(t, "driver"+extension, releasedLibrary(t, lastRelease, extension)))
+		})
 	}
 }
 

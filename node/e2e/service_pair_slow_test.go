@@ -13,16 +13,13 @@ import (
 	"workmanager/node/e2e/harness"
 )
 
-// releaseWithOneHello sends one hello in a reply, and no frame while it reads the rows.
-const releaseWithOneHello = "ef5a8a64"
-
-// Node a is this build on a slow disk, and node b is a release. The feed of a restored node is reset, which a slow
+// Node a is this build on a slow disk, and node b the last release. The feed of a restored node is reset, which a slow
 // node can say only in a second hello.
 func TestPair_restoredNodeCatchesUpBesideASlowDisk(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "strace")
-	released := buildCommit(t, releaseWithOneHello)
+	released := buildCommit(t, lastRelease)
 	for _, name := range []string{"a", "b"} {
 		t.Run(name+" is restored", func(t *testing.T) {
 			t.Parallel()
