@@ -89,6 +89,7 @@ main() {
 	ensure_keys
 	deliver_keys
 	number 8 'installation'
+	check_releases
 	postpone_worker_test
 	if [ -n "$smoke_worker" ]; then deliver worker_test; else deliver final; fi
 	number 9 'test job'

@@ -90,7 +90,10 @@ survey() {
 		grep -o '"id": *"[^"]*"' "$etc/keys/tokens.json" | awk -F '"' '{ print "token", $4 }'
 	fi
 	[ ! -d "$previous" ] || echo unfinished
-	if systemctl is-active --quiet workmanager.service; then echo running; fi
+	if systemctl is-active --quiet workmanager.service; then
+		echo running
+		"$bin/workmanager" version -o json </dev/null | sed -n 's/^.*"release": *"\([^"]*\)".*/release \1/p'
+	fi
 }
 
 # prepare checks the uploaded files, lists them in $uploaded, and creates the user and the folders.

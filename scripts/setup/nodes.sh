@@ -205,6 +205,18 @@ write_env() {
 
 # --- service ----------------------------------------------------------------
 
+# check_releases fails if a node runs a release that is too old for a rolling upgrade.
+check_releases() {
+	for node in a b; do
+		has "$node" running || continue
+		case $(surveyed "$node" release) in
+		'' | 0.[0-9].* | 0.1[0-6].*)
+			failed "node $node runs a release before 0.17.0. Upgrade to 0.17.0 first, with its own setup. Or run 'sudo systemctl stop workmanager' on node b, then on node a, and run setup again"
+			;;
+		esac
+	done
+}
+
 # deliver PHASE brings both nodes to the settings of a phase: worker_test or final. A node that
 # is down comes first, so that a bad build never stops the only one that runs.
 deliver() {
@@ -276,8 +288,7 @@ is_writable() { answers "$1" && grep -q '"writable": *true' "$tmp/status"; }
 # in_session NODE reports whether a node is up and replicates with its peer.
 in_session() { answers "$1" && grep -q '"session": *"sync"' "$tmp/status"; }
 
-# in_step NODE reports whether every job is on the disks of both nodes. Releases
-# before this one do not report in_step.
+# in_step NODE reports whether every job is on the disks of both nodes.
 in_step() { in_session "$1" && grep -q '"peer_complete": *true' "$tmp/status" && ! grep -q '"in_step": *false' "$tmp/status"; }
 
 not_in_step() { say "node $1 is not in sync with its peer: $(json_string not_in_step "$tmp/status"); see 'journalctl -u workmanager' on that node"; }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -179,6 +180,22 @@ func TestDeploy_laterRuns(t *testing.T) {
 			})
 			if out, err := d.command(t, node, d.token(t, "operator"), "status -o json"); err != nil || !strings.Contains(out, `"state": "current"`) {
 				t.Errorf("node %s is not current: %v: %s", node, err, out)
+			}
+		}
+	})
+	t.Run("a_node_that_is_too_old_is_not_stopped", func(t *testing.T) {
+		program := filepath.Join(d.root(t, "b"), "usr/local/bin/workmanager")
+		jobstest.Check(t, os.Rename(program, program+".saved"))
+		defer func() { jobstest.Check(t, os.Rename(program+".saved", program)) }()
+		hostA := filepath.Base(d.root(t, "a"))
+		pidA := d.pidOf(hostA)
+
+		for _, version := range []string{`{"release": "0.16.0"}`, `{}`} {
+			old := newBuild(t, `[ "$1" != version ] || { echo '`+version+`'; exit; }`)
+			jobstest.Check(t, harness.WriteExecutable(program, []byte(harness.ReadText(t, old, "workmanager-linux-amd64"))))
+			wantRun(t, d.setup(t, "--binaries", good), 1, "node b runs a release before 0.17.0")
+			if d.pidOf(hostA) != pidA {
+				t.Errorf("node a was restarted beside the version %s", version)
 			}
 		}
 	})

@@ -60,6 +60,7 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 	statuses := slices.SortedFunc(maps.Values(seen), func(a, b api.Status) int { return cmp.Compare(a.Node, b.Node) })
 	for _, st := range statuses {
 		d.checkStatus(st)
+		d.checkUpgradable(st)
 		isPeerUnresponsive[st.Peer.Gossip] = d.unresponsive[st.Peer.API]
 	}
 
@@ -89,6 +90,17 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 		d.add("versions", OK, "", "%s; this program is %s", listVersions(versions), display.Version(node.Version(), client.Version))
 	}
 	return statuses
+}
+
+// checkUpgradable fails for a node of a pair whose release is too old for a rolling upgrade.
+func (d *doctor) checkUpgradable(st api.Status) {
+	var major, minor int
+	_, _ = fmt.Sscanf(st.Release, "%d.%d", &major, &minor) // the oldest releases name none
+	if st.Peer.Session == api.SessionNone || major > 0 || minor >= 17 {
+		return
+	}
+	d.add("versions", Fail, "upgrade both nodes to 0.17.0 first, or stop both and upgrade them together",
+		"node %s runs a release before 0.17.0, from which a pair cannot upgrade one node at a time", st.Node)
 }
 
 // checkPrivateNode checks the private node, which lists the user's local runs and has no port, certificate or peer.

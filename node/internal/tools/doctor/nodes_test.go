@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"workmanager/web/api"
 )
 
 // sudo drops the node's settings from the environment, so the default address may be the wrong one.
@@ -23,6 +25,26 @@ func TestRefusedFix_namesSettingsOfInstalledService(t *testing.T) {
 		d := newDoctor(Config{Nodes: []string{"http://" + addr}, SettingsFile: tc.file})
 		if got := d.refusedFix(tc.addr); !strings.Contains(got, tc.want) {
 			t.Errorf("%s at %s: got %q, want %q", tc.file, tc.addr, got, tc.want)
+		}
+	}
+}
+
+func TestCheckUpgradable_failsForAPairBeforeTheLastRelease(t *testing.T) {
+	for _, tc := range []struct {
+		release, session string
+		wantFailure      bool
+	}{
+		{"", "sync", true},
+		{"0.9.0", "sync", true},
+		{"0.16.0", "down", true},
+		{"0.16.0", api.SessionNone, false},
+		{"0.17.0", "sync", false},
+		{"1.0.0", "sync", false},
+	} {
+		d := newDoctor(Config{})
+		d.checkUpgradable(api.Status{Node: "a", Release: tc.release, Peer: api.PeerStatus{Session: tc.session}})
+		if got := len(d.findings) > 0; got != tc.wantFailure {
+			t.Errorf("release %q, session %s: got %+v, want a failure: %t", tc.release, tc.session, d.findings, tc.wantFailure)
 		}
 	}
 }
