@@ -26,11 +26,6 @@ type SalvageReport = backup.Report
 // DamagedBlobsError reports that a backup is damaged, and that SalvageBackup can restore it.
 type DamagedBlobsError = backup.DamagedBlobsError
 
-// Backup is BackupAndRotate with the default size limit.
-func Backup(ctx context.Context, dir, out string, keep int, now time.Time) (file string, info BackupInfo, err error) {
-	return BackupAndRotate(ctx, dir, out, Rotation{Keep: max(keep, 0)}, now)
-}
-
 // BackupAndRotate writes a copy of the database in dir, whose node may be running, to out. If out is a directory, the
 // name is chosen automatically, and old backups of this database are deleted as r requires. If a backup was written,
 // file is its path even if err is not nil.

@@ -276,12 +276,6 @@ func (n *Node) Handler() http.Handler { return n.api }
 // GossipAddr returns the address that the peer joins, "" if there is none.
 func (n *Node) GossipAddr() string { return n.pair.GossipAddr() }
 
-// Queue returns the node's queue. What release 0.15.0 exports through it stays. Later additions are unsupported, and
-// may be removed.
-//
-// Deprecated: The queue is internal to the node. Use package web/client with [Node.Addr].
-func (n *Node) Queue() *queue.Queue { return n.queue }
-
 // apiTasks implements web.Tasks.
 type apiTasks struct {
 	*tasks.Dispatcher

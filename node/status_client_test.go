@@ -36,7 +36,7 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 				return &ec2test.Fault{Code: c.code, Text: secret, Status: 500}
 			}})
 			id := d.enqueue(d.a, 1, 1<<50, jobs.AckDefault)[0]
-			cfg := Config{Cluster: "test", Fleet: Fleet{Kind: FleetEC2, MaxWorkers: 3, Types: []string{"c7a.large"}}}
+			cfg := Config{Cluster: "test", Fleet: fleet.Config{Kind: fleet.EC2, MaxWorkers: 3, Types: []string{"c7a.large"}}}
 			f, err := fleet.New(cfg.Fleet, fleet.Deps{
 				Node: "a", DataDir: t.TempDir(), Backlog: d.a.queue, JobTable: d.a.store.JobTable, Pair: d.a.pair, Now: time.Now, Log: slog.New(slog.DiscardHandler), Cloud: cloud.of(cfg),
 			})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs/hashchain"
+	"workmanager/node/fleet"
 )
 
 func TestEnqueue_nodeWithEC2FleetComputesTinyJobs(t *testing.T) {
@@ -18,7 +19,7 @@ func TestEnqueue_nodeWithEC2FleetComputesTinyJobs(t *testing.T) {
 		d := newNodePair(t, false, func(a, b *Config) {
 			a.Workers, b.Workers = -1, 0
 			for _, c := range []*Config{a, b} {
-				c.Cluster, c.Fleet = "test", Fleet{Kind: FleetEC2, MaxWorkers: 1, Types: []string{"c7a.large"}}
+				c.Cluster, c.Fleet = "test", fleet.Config{Kind: fleet.EC2, MaxWorkers: 1, Types: []string{"c7a.large"}}
 			}
 		})
 		send := func(n *testNode, request, body string) string {

@@ -159,7 +159,7 @@ func (b *Browser) checkBehind(ctx context.Context, a *action, ids []jobs.ID, q j
 func newAction(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (a *action, err error) {
 	a = &action{Action: api.Action{Do: req.Do, Jobs: int64(len(ids))}, owner: jobs.OwnerOf(ctx), state: req.State}
 	if req.Filter != nil && len(req.Filter.Names()) > 0 {
-		a.Filters = new(req.Filter.Names())
+		a.Filters = append([]string{}, req.Filter.Names()...) // nil would omit the member
 	}
 	if q.Filter != nil {
 		a.from = q.Filter.Waiting

@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/node"
+	"workmanager/node/internal/hooks"
 	"workmanager/node/nodetest"
 	peersync "workmanager/sync"
 	"workmanager/web/api"
@@ -52,13 +53,12 @@ func startPair(t *testing.T) *pair {
 }
 
 func (n testNode) isInSync() bool {
-	pair := n.Queue().Pair()
+	pair := hooks.InsideOf(n.Node).Pair
 	return pair.Unsynced() == "" && pair.State() == peersync.StateCurrent
 }
 
 func (n testNode) store() *store.Store {
-	committer, _ := n.Queue().Shared()
-	return committer.Store
+	return hooks.InsideOf(n.Node).Store
 }
 
 // response is what the tests need of a response with a JSON object, or of the line of a batch.

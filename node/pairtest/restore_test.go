@@ -35,7 +35,7 @@ func (n *virtualNode) backUp() *pairBackup {
 	dir, err := os.MkdirTemp(filepath.Dir(n.cfg.DataDir), "backup")
 	n.p.must(err)
 	b := &pairBackup{of: n, file: filepath.Join(dir, "backup"), rows: map[*programJob]jobs.Job{}}
-	_, _, err = node.Backup(n.p.ctx, n.cfg.DataDir, b.file, 0, time.Now())
+	_, _, err = node.BackupAndRotate(n.p.ctx, n.cfg.DataDir, b.file, node.Rotation{}, time.Now())
 	n.p.must(err)
 	for _, j := range n.p.jobs {
 		b.rows[j] = n.row(j)

@@ -10,6 +10,7 @@ import (
 const (
 	writeDiskFull      = "disk_full"
 	writeDatabaseFull  = "database_full" // at --max-store-bytes
+	writePeerTooOld    = "peer_too_old"
 	writeDuplicateName = "duplicate_name"
 	writeStorageFails  = "storage_fails"
 )

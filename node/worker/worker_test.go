@@ -21,6 +21,7 @@ import (
 	"workmanager/jobs"
 	hashworker "workmanager/jobs/worker"
 	"workmanager/node"
+	"workmanager/node/fleet"
 	"workmanager/node/internal/exec"
 	"workmanager/node/keys"
 	"workmanager/node/nodetest"
@@ -30,18 +31,18 @@ import (
 // startNode runs a node that requires tokens, and returns a client of it.
 func startNode(t *testing.T) *client.Client {
 	t.Helper()
-	c, _ := startNodeWith(t, node.Parts{}, node.Fleet{})
+	c, _ := startNodeWith(t, node.Parts{}, fleet.Config{})
 	return c
 }
 
 // startNodeWithStoppedClock starts a node that expires no lease, however late the worker reports a timeout.
 func startNodeWithStoppedClock(t *testing.T) *client.Client {
 	t.Helper()
-	c, _ := startNodeWith(t, node.Parts{Now: sync.OnceValue(time.Now)}, node.Fleet{})
+	c, _ := startNodeWith(t, node.Parts{Now: sync.OnceValue(time.Now)}, fleet.Config{})
 	return c
 }
 
-func startNodeWith(t *testing.T, parts node.Parts, fleet node.Fleet) (*client.Client, keys.Made) {
+func startNodeWith(t *testing.T, parts node.Parts, fleet fleet.Config) (*client.Client, keys.Made) {
 	t.Helper()
 	keyDir := filepath.Join(t.TempDir(), "keys")
 	made, err := keys.Init(keyDir, []keys.Host{{Node: "a", Hosts: []string{"127.0.0.1"}}}, 90*24*time.Hour, time.Now(), func(keys.Made) string { return "" })

@@ -209,8 +209,8 @@ type Action struct {
 	Runs        int   `json:"runs,omitempty"`        // active runs stopped by the action
 	Unsubmitted int64 `json:"unsubmitted,omitempty"` // inputs that the stopped runs had not yet submitted
 
-	WouldChange *int64    `json:"would_change,omitempty"` // only in a dry run
-	Filters     *[]string `json:"filters,omitempty"`      // see JobFilter.Names; a pointer, so that an Action is comparable
+	WouldChange *int64   `json:"would_change,omitempty"` // only in a dry run
+	Filters     []string `json:"filters,omitzero"`       // see JobFilter.Names
 }
 
 // QueueOrder is the body of POST /v1/queue: a command to pause or resume the queue or one kind.

@@ -144,11 +144,7 @@ const actionInterval = 250 * time.Millisecond
 func (c *Client) Act(ctx context.Context, req api.ActionRequest, progress func(api.Action)) (api.Action, error) {
 	a, err := postJSON[api.Action](ctx, c, "/v1/jobs/actions", req)
 	if req.Filter != nil {
-		var applied []string
-		if a.Filters != nil {
-			applied = *a.Filters
-		}
-		err = confirmFilter(req.Filter, applied, err)
+		err = confirmFilter(req.Filter, a.Filters, err)
 	}
 	for err == nil && !a.Ended {
 		if progress != nil {

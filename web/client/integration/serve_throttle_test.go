@@ -53,7 +53,7 @@ func TestServe_brokenWorkerIsNamedAndFailsNoJob(t *testing.T) {
 		time.Sleep(time.Minute)
 
 		st := status()
-		if got := st.AllKinds.SetAsideNames; got == nil || !slices.Equal(*got, []string{"restarted"}) || st.AllKinds.SetAside != 1 {
+		if got := st.AllKinds.SetAsideNames; !slices.Equal(got, []string{"restarted"}) || st.AllKinds.SetAside != 1 {
 			t.Errorf("got %d workers set aside, named %v; want the restarted one", st.AllKinds.SetAside, got)
 		}
 		if len(st.Problems) != 1 || !strings.Contains(st.Problems[0].Text, "restarted") {

@@ -6,8 +6,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node"
 	"workmanager/node/cli/internal/term"
+	"workmanager/node/fleet"
 )
 
 const groupFleet = "FLEET"
@@ -15,7 +15,7 @@ const groupFleet = "FLEET"
 // fleetFlags configure the workers that a node starts on demand.
 func fleetFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.GenericFlag{Name: "fleet", Usage: "start workers on demand; `TYPE` is process (on this machine), ec2 or none", Value: &term.Choice{Value: node.FleetNone, Of: []string{node.FleetNone, node.FleetProcess, node.FleetEC2}}, Category: groupFleet},
+		&cli.GenericFlag{Name: "fleet", Usage: "start workers on demand; `TYPE` is process (on this machine), ec2 or none", Value: &term.Choice{Value: fleet.None, Of: []string{fleet.None, fleet.Process, fleet.EC2}}, Category: groupFleet},
 		&cli.GenericFlag{Name: "fleet-runs", Usage: "`WHAT` the workers run besides hash jobs: programs (in a sandbox), handlers (without one) or both", Value: new(jobs.FleetRuns), Category: groupFleet},
 		&cli.IntFlag{Name: "max-workers", Usage: "run at most `N` workers, or twice as many in a partition (see fleet.md); 0 disables launches", DefaultText: "10; one per CPU with --fleet process", Category: groupFleet},
 		&cli.IntFlag{Name: "min-workers", Usage: "keep `N` workers running when the queue is empty", Category: groupFleet},
@@ -37,15 +37,15 @@ func fleetFlags() []cli.Flag {
 	}
 }
 
-func fleetConfig(c *cli.Context) node.Fleet {
+func fleetConfig(c *cli.Context) fleet.Config {
 	// limit distinguishes an explicit 0, which disables launches, from an unset flag.
 	limit := func(name string) float64 {
 		if n := c.Float64(name); n != 0 || !c.IsSet(name) {
 			return n
 		}
-		return node.Nothing
+		return fleet.Nothing
 	}
-	return node.Fleet{
+	return fleet.Config{
 		Kind:       c.Generic("fleet").(*term.Choice).Value,
 		Runs:       *c.Generic("fleet-runs").(*jobs.FleetRuns),
 		MaxWorkers: int(limit("max-workers")), MinWorkers: c.Int("min-workers"),

@@ -5,19 +5,19 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/node"
 	"workmanager/node/cli/internal/term"
+	"workmanager/node/fleet"
 )
 
 func TestFleetFlags_zeroDiffersFromUnset(t *testing.T) {
 	t.Setenv("WORKMANAGER_MAX_LAUNCHES_PER_HOUR", "0")
 	for name, tc := range map[string]struct {
 		args []string
-		want node.Fleet
+		want fleet.Config
 	}{
-		"not_given": {nil, node.Fleet{LaunchesPerHour: node.Nothing}},
-		"zero":      {[]string{"--max-workers", "0", "--budget-per-day=0"}, node.Fleet{MaxWorkers: node.Nothing, LaunchesPerHour: node.Nothing, BudgetPerDay: node.Nothing}},
-		"others":    {[]string{"--max-workers", "3", "--budget-per-day=0.5", "--max-launches-per-hour", "7"}, node.Fleet{MaxWorkers: 3, LaunchesPerHour: 7, BudgetPerDay: 0.5}},
+		"not_given": {nil, fleet.Config{LaunchesPerHour: fleet.Nothing}},
+		"zero":      {[]string{"--max-workers", "0", "--budget-per-day=0"}, fleet.Config{MaxWorkers: fleet.Nothing, LaunchesPerHour: fleet.Nothing, BudgetPerDay: fleet.Nothing}},
+		"others":    {[]string{"--max-workers", "3", "--budget-per-day=0.5", "--max-launches-per-hour", "7"}, fleet.Config{MaxWorkers: 3, LaunchesPerHour: 7, BudgetPerDay: 0.5}},
 	} {
 		app := new(cli.App)
 		for _, f := range NodeCommand(new(term.Terminal), nil).Flags {
@@ -25,7 +25,7 @@ func TestFleetFlags_zeroDiffersFromUnset(t *testing.T) {
 			term.SetEnvVariable(f)
 			app.Flags = append(app.Flags, f)
 		}
-		var got node.Fleet
+		var got fleet.Config
 		app.Action = func(c *cli.Context) error { got = fleetConfig(c); return nil }
 		if err := app.Run(append([]string{"node"}, tc.args...)); err != nil {
 			t.Fatal(err)

@@ -210,7 +210,7 @@ func checkSettings(cfg node.Config) error {
 	errs := []error{cfg.Validate()}
 	if cfg.Keys.Given() {
 		errs = append(errs, cfg.Keys.Check())
-	} else if cfg.Fleet.Kind == node.FleetEC2 {
+	} else if cfg.Fleet.Kind == fleet.EC2 {
 		errs = append(errs, fleet.ErrNoKeys)
 	}
 	if err := errors.Join(errs...); err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/node"
 	"workmanager/node/cli/internal/term"
+	nodefleet "workmanager/node/fleet"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"
 )
@@ -99,7 +99,7 @@ func printFleet(ui *term.Terminal, f string, fleet api.FleetStatus) error {
 // nodes know.
 func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][]any) {
 	header = []string{"INSTANCE", "STATE", "SLOT", "TYPE", "ZONE", "MARKET", "JOBS/LANES", "AGE", "SEEN", "PRICE"}
-	if fleet.Kind == node.FleetProcess {
+	if fleet.Kind == nodefleet.Process {
 		header = []string{"WORKER", "STATE", "JOBS", "SEEN"}
 	}
 
@@ -131,7 +131,7 @@ func fleetTable(fleet api.FleetStatus, now time.Time) (header []string, rows [][
 
 		load := fmt.Sprintf("%d/%d", i.Leases, i.Lanes)
 		row := []any{i.ID, i.State, slot, cmp.Or(i.Type, "unknown"), i.Zone, market, load, age, seen, formatHourlyPrice(i.PricePerHour)}
-		if fleet.Kind == node.FleetProcess {
+		if fleet.Kind == nodefleet.Process {
 			row = []any{i.ID, i.State, i.Leases, seen}
 		}
 		if hasHandlers {
@@ -151,7 +151,7 @@ func fleetLine(f api.FleetStatus) string {
 		line = fmt.Sprintf("%d booting, ", f.Booting) + line
 	}
 	line += fmt.Sprintf("%d wanted, limit %s.", f.Want, jobs.Plural(f.Max, "worker"))
-	if f.Kind == node.FleetProcess {
+	if f.Kind == nodefleet.Process {
 		return line + " The workers are local processes."
 	}
 
@@ -254,7 +254,7 @@ func explainPrograms(stdout io.Writer, f api.FleetStatus) error {
 	cost := ""
 	if d := f.Programs.Dollars; d != nil {
 		cost = fmt.Sprintf(": about $%.4f on top of today's $%.4f", *d, f.SpentToday)
-	} else if f.Kind == node.FleetEC2 {
+	} else if f.Kind == nodefleet.EC2 {
 		cost = "; give --prices TYPE=DOLLARS to both nodes to see the cost"
 	}
 	if s := f.Programs.MachineSeconds; s > 0 {

@@ -23,7 +23,7 @@ func TestCheckBackups(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if _, _, err := node.Backup(t.Context(), data, folder, 7, now); err != nil {
+	if _, _, err := node.BackupAndRotate(t.Context(), data, folder, node.Rotation{Keep: 7}, now); err != nil {
 		t.Fatal(err)
 	}
 	// A stream or another destination shows only in the data directory.
@@ -74,7 +74,7 @@ func TestRun_reportsBackupOfEachNodeOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if _, _, err := node.Backup(t.Context(), data, folder, 7, old); err != nil {
+	if _, _, err := node.BackupAndRotate(t.Context(), data, folder, node.Rotation{Keep: 7}, old); err != nil {
 		t.Fatal(err)
 	}
 	recorded := store.LastBackup(data)
