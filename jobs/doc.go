@@ -128,6 +128,5 @@
 //	claim.go       the request to the peer before a lease; order.go has the one for jobs of a group
 //	obsolete.go    open rows below the floor
 //	digest.go      digests for comparing the nodes
-//	protocol.go    the versions of the protocol, and which one a job needs
 //	rulenames.go   the names of the rules that scripts/mutants switches off
 package jobs

@@ -30,7 +30,6 @@ const (
 	StartAttempt   PermitUse = iota // needs a slot, and counts against the rate
 	ReviveLease                     // renews an expired lease; counts against the concurrency limit, but not the rate
 	RestartAttempt                  // the job is leased already, so only the rate applies
-	ConfirmOrder                    // only checks whether a job of a group is ready; never mixed with other uses
 )
 
 // Admission is the response to a request for a permit.
@@ -41,7 +40,7 @@ const (
 	Admitted     Admission = iota
 	LimitReached           // the kind is at its limit
 	AlreadyTaken           // the job has another permit
-	OutOfOrder             // for ConfirmOrder: the job is not ready
+	OutOfOrder             // only in an OrderAnswer: the job is not ready
 )
 
 // Limiter enforces the limit of one kind on one node. While the nodes are connected, a lease needs a permit from both

@@ -79,8 +79,6 @@ const (
 	RuleWholeWithContents  = "C15"  // a node has caught up only when it has the blobs as well as the rows
 	RuleParkedSince        = "C15b" // a version that replaces a parked one inherits the time when that one was parked
 	RuleResultsWait        = "C16"  // Chunk.RCov is not recorded while a result is parked
-	RuleOlderGetsNone      = "C17"  // a peer of an older release gets no program jobs
-	RuleOlderIsRefused     = "C17b" // an older peer is refused rather than sent a feed without program jobs
 	RuleCheckFetched       = "C18"  // fetched blobs are verified against their hash
 	RuleCheckOffered       = "C18b" // blobs are verified before leaving a node
 	RuleRunTravels         = "C19"  // in a merge of two Briefs, the later RunState wins

@@ -24,12 +24,6 @@ const (
 // a snooze.
 func (t Task) IsDelayed() bool { return t.Phase == Scheduled || t.Phase == Paused }
 
-// NeedsSchedules reports whether a job needs a release with delayed jobs, backoffs and limits at both
-// nodes. An earlier release would ignore them.
-func NeedsSchedules(kind string, runAt time.Time, maxBackoff time.Duration) bool {
-	return kind == LimitKind || !runAt.IsZero() || maxBackoff != 0
-}
-
 // StartAfter returns the job's scheduled start as stored, or the zero time unless it is after now.
 func (o *Order) StartAfter(now time.Time) time.Time {
 	at := o.RunAt.Truncate(time.Microsecond).UTC()

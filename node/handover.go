@@ -16,7 +16,8 @@ import (
 )
 
 // A node that leaves open jobs or schedules to its peer knows that its copy is about to become outdated. If it then
-// started alone, it would repeat what the peer has done since. So it leaves a mark, and waits for the peer.
+// started alone, it would repeat what the peer has done since. So it leaves a mark, and waits for the peer. So
+// does a node that refuses its peer as too old, since that peer serves alone.
 
 const (
 	handoverMarkFile = "handed-over"
@@ -84,28 +85,51 @@ func (m *handoverMark) clear() error {
 	return durable.SyncDir(filepath.Dir(m.path))
 }
 
+// reason describes the wait, for the status.
+func (m *handoverMark) reason() string {
+	return fmt.Sprintf("it left open jobs or schedules to that node, and waits up to %.0f minutes for it; if that node is lost, delete %s",
+		maxHandoverWait.Minutes(), m.path)
+}
+
 // loadHandoverMark makes a node with a mark wait for its peer.
 func (b *builder) loadHandoverMark() {
 	b.handover = readHandoverMark(b.cfg.DataDir)
 	if b.handover.isWaiting() {
-		b.pair.AwaitPeer(fmt.Sprintf("it left open jobs or schedules to that node, and waits up to %.0f minutes for it; if that node is lost, delete %s",
-			maxHandoverWait.Minutes(), b.handover.path))
+		b.pair.AwaitPeer(b.handover.reason())
 	}
 }
 
+// keepHandoverMark times each wait for the peer, until ctx is done.
+func (n *Node) keepHandoverMark(ctx context.Context) error {
+	for ctx.Err() == nil {
+		n.awaitPeer(ctx)
+
+		_ = ctxtime.Sleep(ctx, handoverStep)
+		if !n.handover.isSet && n.pair.IsAwaitingPeer() { // the peer was refused as too old
+			n.pair.AwaitPeer(n.handover.reason())
+			n.setHandoverMark()
+		}
+	}
+	return nil
+}
+
 // awaitPeer deletes the mark once the node has caught up, or the wait is over. It returns early if ctx is done.
-func (n *Node) awaitPeer(ctx context.Context) error {
+func (n *Node) awaitPeer(ctx context.Context) {
 	m := n.handover
 	if !m.isSet {
-		return nil
+		return
 	}
 
 	var writeErr error
 	for m.isWaiting() && n.pair.IsAwaitingPeer() {
 		if ctx.Err() != nil {
-			return nil
+			return
 		}
-		if ctxtime.Sleep(ctx, handoverStep) == nil {
+		switch {
+		case ctxtime.Sleep(ctx, handoverStep) != nil:
+		case n.pair.PeerTooOld() != nil: // the time starts when that peer falls silent
+			writeErr = m.set()
+		default:
 			writeErr = m.addWait(handoverStep)
 		}
 	}
@@ -117,7 +141,6 @@ func (n *Node) awaitPeer(ctx context.Context) error {
 	if err := errors.Join(writeErr, m.clear()); err != nil {
 		n.log.Warn("cannot update the hand-over mark; the next start may wait for the peer again", "err", err)
 	}
-	return nil
 }
 
 // markHandover sets the mark if the peer has work to continue.
@@ -128,8 +151,12 @@ func (n *Node) markHandover(ctx context.Context) error {
 		return nil
 	}
 
-	if err := n.handover.set(); err != nil { // as on a full disk, which must not fail the shutdown
+	n.setHandoverMark()
+	return nil
+}
+
+func (n *Node) setHandoverMark() {
+	if err := n.handover.set(); err != nil { // as on a full disk, which must not stop the node
 		n.log.Warn("cannot write the hand-over mark; start the peer before this node, or jobs may run twice", "err", err)
 	}
-	return nil
 }

@@ -99,7 +99,7 @@ func (n *Node) Run(ctx context.Context) error {
 	indexing := startService(func() error { return n.local.run(work) })
 	localWorker := startService(func() error { return n.runLocalWorker(work) })
 	pair := startService(func() error { return n.pair.Run(replicate) })
-	peerWait := startService(func() error { return n.awaitPeer(work) })
+	peerWait := startService(func() error { return n.keepHandoverMark(work) })
 	rebalancing := startService(func() error { return n.queue.Rebalance(work) })
 	verifying := startService(func() error { return n.queue.Verify(work) })
 	keyReload := startService(func() error { return n.reloadKeys(work) })

@@ -3,7 +3,6 @@ package sync
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
@@ -76,15 +75,7 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 		}
 	}
 
-	isProgramJob := func(r jobs.Row) bool { return r.Job.Kind != "" }
-	if lacksPrograms(req.Identity) && slices.ContainsFunc(c.Rows, isProgramJob) { // the first one arrived during the long poll
-		return wire.Reply{}, co.mon.refuse(co.pair.refuseWithoutPrograms(req.Identity))
-	}
-	if req.ProtoMax < co.pair.neededProtocol() { // a job that needs a newer protocol arrived during the long poll
-		return wire.Reply{}, co.mon.refuse(co.pair.refuseOldProtocol(req.Identity))
-	}
-
-	if req.ProtoMax < jobs.ProtoInputs { // the peer would park a medium input with its row, and fetch it all the same
+	if req.ProtoMax < wire.ProtoInputs { // the peer would park a medium input with its row, and fetch it all the same
 		for i := range c.Rows {
 			c.Rows[i].Small = content.OnlySmall(c.Rows[i].Small)
 		}

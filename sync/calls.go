@@ -19,15 +19,12 @@ type client struct {
 	peer *peerView
 	mon  *monitor
 	now  func() time.Time
-
-	// isPeerSilentlyStale reports whether the peer cannot store rows, and runs 0.4.0 or older, which does not report that.
-	isPeerSilentlyStale func() bool
 }
 
 const (
 	findTimeout  = 500 * time.Millisecond
 	stealTimeout = 2 * time.Second
-	// maxSteal bounds the jobs that one fetch or steal asks for.
+	// maxSteal bounds the jobs that one fetch asks for.
 	maxSteal = 2048
 	// maxReply bounds a response: 100,000 results are about 20 MB.
 	maxReply = 64 << 20

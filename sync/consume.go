@@ -17,6 +17,9 @@ import (
 // consumeTimeout bounds the peer's response time during a consuming pull.
 const consumeTimeout = 1200 * time.Millisecond
 
+// PullTopic is the topic of the query by which a node that is behind refers a pull to its peer.
+const PullTopic = "pull"
+
 // The calls of a consuming pull.
 const (
 	PullHold    = "hold"     // creates a hold: reserves for one response up to Top results of jobs whose home is the peer
@@ -37,9 +40,9 @@ type PullCall struct {
 	IDs   []jobs.ID
 	Want  bool // with PullNote: return the results even if Key had none recorded before
 	// Rivals has, with PullHold, the ascending completion times of the caller's results, in Unix microseconds. Only
-	// results that are among the oldest Top of both nodes are held. Release 0.9.0 ignores it.
+	// results that are among the oldest Top of both nodes are held.
 	Rivals []int64
-	// CanStandIn, with PullHold, lets a peer that is behind hold nothing. Releases up to 0.11.0 ignore it.
+	// CanStandIn, with PullHold, lets a peer that is behind hold nothing.
 	CanStandIn bool
 }
 
@@ -49,9 +52,8 @@ type PullReply struct {
 	Results []jobs.Result // the reserved results, or the results recorded for the key
 	Last    jobs.LSeq     // the highest position of the reserved rows in the peer's feed
 	// Other means that different results, listed in IDs, were already recorded for the key.
-	// Split means that each node has recorded results for the key that the other node lacks.
-	Other, Split bool
-	IDs          []jobs.ID
+	Other bool
+	IDs   []jobs.ID
 	// IsBehind means that the caller should deliver the peer's results from its own copy, once it has read up to Last.
 	IsBehind bool
 }
@@ -78,23 +80,14 @@ type pullReplyBody struct {
 	Results []resultBody `json:"results,omitempty"`
 	Last    jobs.LSeq    `json:"last,omitempty"`
 	Other   bool         `json:"other,omitempty"`
-	Split   bool         `json:"split,omitempty"`
 	IDs     []byte       `json:"ids,omitempty"` // 16 bytes each
 
 	IsBehind bool `json:"behind,omitempty"`
 }
 
 // Pull performs the peer's part of a consuming pull. The error wraps ErrNoPeer if the peer is
-// unreachable or times out; the reservations then expire shortly. A peer of 0.1.0 has no
-// reservations: it marks results as delivered immediately, and accepts only PullHold.
+// unreachable or times out; the reservations then expire shortly.
 func (cl *client) Pull(ctx context.Context, c PullCall) (PullReply, error) {
-	if !cl.peer.Holds() {
-		if c.Do != PullHold {
-			return PullReply{}, ErrNoPeer
-		}
-		results, err := cl.Consume(ctx, c.Top, "", false)
-		return PullReply{Results: results}, err
-	}
 	in := pullBody{cl.net.caller, c.Do, c.Owner, c.Top, c.Hold, c.Key, packIDs(c.IDs), c.Want, c.Rivals, c.CanStandIn}
 	var out pullReplyBody
 	if err := cl.net.call(ctx, consumeTimeout, http.MethodPost, "/peer/pull", in, &out); err != nil {
@@ -104,7 +97,7 @@ func (cl *client) Pull(ctx context.Context, c PullCall) (PullReply, error) {
 		return PullReply{}, err
 	}
 	results, err := decodeResults(out.Results)
-	return PullReply{out.Hold, results, out.Last, out.Other, out.Split, unpackIDs(out.IDs), out.IsBehind}, err
+	return PullReply{out.Hold, results, out.Last, out.Other, unpackIDs(out.IDs), out.IsBehind}, err
 }
 
 func (s *server) servePull(w http.ResponseWriter, r *http.Request) {
@@ -117,7 +110,7 @@ func (s *server) servePull(w http.ResponseWriter, r *http.Request) {
 		if out.IsBehind {
 			out.Last = s.out.newestToSend()
 		}
-		return pullReplyBody{out.Hold, encodeResults(out.Results), out.Last, out.Other, out.Split, packIDs(out.IDs), out.IsBehind}, nil
+		return pullReplyBody{out.Hold, encodeResults(out.Results), out.Last, out.Other, packIDs(out.IDs), out.IsBehind}, nil
 	})
 }
 
@@ -137,9 +130,9 @@ func unpackIDs(raw []byte) []jobs.ID {
 	return ids
 }
 
-// HoldingPeer returns the peer's name if it is connected and can hold results, or "".
+// HoldingPeer returns the peer's name if it is connected, or "".
 func (e *Engine) HoldingPeer() string {
-	if !e.Connected() || !e.Holds() {
+	if !e.Connected() {
 		return ""
 	}
 	return e.Peer().Node

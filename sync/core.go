@@ -70,9 +70,10 @@ func newCore(cfg Config, store Store, host Host, mon *monitor) *core {
 	}
 	co.blobs, _ = store.(Contents)
 	co.inputs, _ = store.(InputCache)
+	protocol := cmp.Or(cfg.Protocol, wire.ProtoMax)
 	me := wire.Identity{Node: cfg.Node, Cluster: cfg.Cluster, Store: store.ID(), Boot: store.Boot(),
-		ProtoMin: wire.ProtoMin, ProtoMax: cmp.Or(cfg.Protocol, wire.ProtoMax), Schema: store.Schema()}
-	co.pair = &pairing{me: me, isJoining: len(cfg.Join) > 0, store: store, blobs: co.blobs, log: cfg.Log}
+		ProtoMin: min(wire.ProtoMin, protocol), ProtoMax: protocol, Schema: store.Schema()}
+	co.pair = &pairing{me: me, isJoining: len(cfg.Join) > 0, store: store, log: cfg.Log}
 	head := store.Head()
 	co.out = &outbound{
 		ackTimeout: cfg.AckTimeout, strictTimeout: cfg.StrictTimeout, pair: co.pair, mon: mon, now: cfg.Now,

@@ -30,7 +30,7 @@ type Dispatch struct {
 	TicketKeys [][]byte           `json:"ticket_keys"`
 	Workers    []jobs.WorkerOffer `json:"workers,omitempty"`
 	Room       int64              `json:"room"`                 // free space for blobs, in bytes
-	TakesRuns  bool               `json:"takes_runs,omitempty"` // the node supports ExchangeRuns
+	TakesRuns  bool               `json:"takes_runs,omitempty"` // always true; without it, 0.17.0 does not call ExchangeRuns
 
 	// WorkersVersion is the version of the sender's list of workers. KnownVersion is the version of the receiver's list
 	// that the sender already has. OmitsWorkers means that Workers is left out because the receiver has WorkersVersion.
@@ -41,13 +41,9 @@ type Dispatch struct {
 	// Starts has the recent job starts of each rate-limited kind, for a peer that has missed some.
 	Starts map[string][]jobs.Starts `json:"starts,omitempty"`
 
-	// VacantWorkers names the fleet's workers that have a free slot, grouped by the jobs that they ask for. Release 0.9.0
-	// neither sends nor reads it.
+	// VacantWorkers names the fleet's workers that have a free slot, grouped by the jobs that they ask for.
 	VacantWorkers map[string][]string `json:"vacant_workers,omitempty"`
 }
-
-// SetDispatcher replaces Config.Dispatcher, before the engine serves.
-func (e *Engine) SetDispatcher(d Dispatcher) { e.server.dispatcher = d }
 
 type claimCall struct {
 	caller
@@ -69,10 +65,10 @@ type dispatchCall struct {
 
 func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 
-// Admit gives the released permits back to the peer, and asks for the requested ones. If the peer does not respond, or would
-// decide from stale data, all requested permits are granted.
+// Admit gives the released permits back to the peer, and asks for the requested ones. If the peer does not respond,
+// all requested permits are granted.
 func (cl *client) Admit(ctx context.Context, requested, released []jobs.Permit) []jobs.Admission {
-	if len(requested)+len(released) > 0 && cl.peer.Connected() && !cl.isPeerSilentlyStale() {
+	if len(requested)+len(released) > 0 && cl.peer.Connected() {
 		var admissions []jobs.Admission
 		err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/admit", admitCall{cl.net.caller, requested, released}, &admissions)
 		if err == nil && len(admissions) == len(requested) {
@@ -97,9 +93,6 @@ func (cl *client) Claim(ctx context.Context, claims []jobs.Claim) (first []bool)
 // Exchange sends this node's Dispatch and returns the peer's.
 func (cl *client) Exchange(ctx context.Context, ours Dispatch) (theirs Dispatch, err error) {
 	err = cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/dispatch", dispatchCall{cl.net.caller, ours}, &theirs)
-	if err == nil {
-		cl.peer.recordRoom(theirs.Room)
-	}
 	return theirs, err
 }
 
@@ -128,7 +121,6 @@ func (s *server) serveDispatch(w http.ResponseWriter, r *http.Request) {
 		if s.dispatcher == nil {
 			return nil, errNoDispatcher
 		}
-		s.peer.recordRoom(c.Room)
 		return s.dispatcher.Exchange(ctx, c.Dispatch)
 	})
 }

@@ -84,6 +84,7 @@
 //	ack.go         how long a write waits for the peer; wait.go tracks the rows that it waits for
 //	handover.go    waits at shutdown until the peer has all rows
 //	peerview.go    peerView: the peer's last reported state; peer.go has the snapshot for the status
+//	tooold.go      refuses a peer that is too old, and leaves the jobs to it
 //	twin.go        handles two nodes with one name
 //
 // The others never take that mutex themselves:
@@ -108,7 +109,6 @@
 //	onequeue.go    fetches waiting hash jobs, and forwards reports on running ones
 //	runs.go        the heartbeats of runs
 //	query.go       other state that is not replicated
-//	oldpeer.go     the calls and checks that only peers of 0.9.0 or older need
 //
 // Package wire has the messages and their encoding; package gossip runs memberlist.
 package sync

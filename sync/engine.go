@@ -64,11 +64,6 @@ type Host interface {
 	Find(ctx context.Context, id jobs.ID) (jobs.View, bool, error)
 	// PullHere does this node's part when the peer serves a pull that consumes results (marks them as delivered).
 	PullHere(ctx context.Context, c PullCall) (PullReply, error)
-	// ConsumeHere is like PullHere for a peer of 0.1.0: it returns results whose home is this node and marks them as
-	// delivered. If "again" is set, it returns only the results that were delivered for the key before.
-	ConsumeHere(ctx context.Context, top int, key string, again bool) ([]jobs.Result, error)
-	// GiveAway makes another node the home of up to max queued jobs, if worthwhile, and returns those jobs.
-	GiveAway(ctx context.Context, to string, max int) ([]jobs.ID, error)
 }
 
 // Engine replicates between two nodes. It connects the parts that the package comment lists, and exports
@@ -115,7 +110,7 @@ func New(cfg Config, store Store, host Host) *Engine {
 	tr := newTransport(cfg, pair.me, peer)
 
 	e := &Engine{pairing: pair, core: co, outbound: co.out, peerView: peer, net: tr, mon: mon}
-	e.client = &client{net: tr, pair: pair, peer: peer, mon: mon, now: cfg.Now, isPeerSilentlyStale: co.isPeerSilentlyStale}
+	e.client = &client{net: tr, pair: pair, peer: peer, mon: mon, now: cfg.Now}
 	e.follower = &follower{core: co, net: tr, peer: peer, store: store, mon: mon, now: cfg.Now, wake: make(chan struct{}, 1)}
 	e.blobFetcher = &blobFetcher{
 		net: tr, peer: peer, blobs: co.blobs, inputs: co.inputs, files: cfg.Files, mon: mon,

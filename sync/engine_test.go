@@ -214,8 +214,8 @@ func listFeed(log []jobs.Changed, chain jobs.BootChain, q jobs.FeedQuery) jobs.C
 
 // stubHost is a node that counts the calls to it.
 type stubHost struct {
-	consumes, gives atomic.Int64
-	job             *jobs.View
+	pulls atomic.Int64
+	job   *jobs.View
 }
 
 func (h *stubHost) Load() Load             { return Load{Waiting: 7} }
@@ -228,16 +228,8 @@ func (h *stubHost) Find(_ context.Context, id jobs.ID) (jobs.View, bool, error) 
 }
 
 func (h *stubHost) PullHere(context.Context, PullCall) (PullReply, error) {
-	return PullReply{}, nil
-}
-func (h *stubHost) ConsumeHere(context.Context, int, string, bool) ([]jobs.Result, error) {
-	h.consumes.Add(1)
-	return []jobs.Result{{ID: jobs.ID{1}, Iterations: 2, DoneAt: stateEpoch}}, nil
-}
-
-func (h *stubHost) GiveAway(_ context.Context, _ string, most int) ([]jobs.ID, error) {
-	h.gives.Add(1)
-	return make([]jobs.ID, min(most, 3)), nil
+	h.pulls.Add(1)
+	return PullReply{Results: []jobs.Result{{ID: jobs.ID{1}, Iterations: 2, DoneAt: stateEpoch}}}, nil
 }
 
 // shelved is an engine over a shelf.
@@ -263,7 +255,7 @@ func (c *clock) now() time.Time { return stateEpoch.Add(time.Duration(c.ms.Load(
 
 // peerIdentity is the identity of the other node.
 func peerIdentity() wire.Identity {
-	return wire.Identity{Node: "b", Cluster: "c", Store: jobs.ID{2, 1}, Boot: jobs.ID{2, 2}, ProtoMin: 1, ProtoMax: 1, Schema: 1}
+	return wire.Identity{Node: "b", Cluster: "c", Store: jobs.ID{2, 1}, Boot: jobs.ID{2, 2}, ProtoMin: wire.ProtoMin, ProtoMax: wire.ProtoMax, Schema: 1}
 }
 
 // newJob is an open job of the n-th ID.

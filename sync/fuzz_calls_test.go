@@ -19,14 +19,14 @@ import (
 )
 
 // callPaths are the calls of the peer that have a body.
-var callPaths = []string{"/peer/gc", "/peer/steal", "/peer/leased", "/peer/consume", "/peer/pull", "/peer/summary", "/peer/quarantine", "/peer/content", "/peer/fetch", "/peer/report"}
+var callPaths = []string{"/peer/gc", "/peer/fetch", "/peer/leased", "/peer/pull", "/peer/summary", "/peer/quarantine", "/peer/content", "/peer/report"}
 
 // FuzzCalls: whatever the peer sends in a body, it gets a response of a known
 // kind, and nothing panics. The fuzzer knows the fields of a call, so that it
 // also reaches the code after the checks.
 func FuzzCalls(f *testing.F) {
 	id := peerIdentity()
-	who, err := json.Marshal(caller{id.Node, id.Cluster, id.Store, id.Boot, [2]int{1, 1}})
+	who, err := json.Marshal(caller{id.Node, id.Cluster, id.Store, id.Boot, [2]int{id.ProtoMin, id.ProtoMax}})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -95,12 +95,9 @@ func FuzzReplies(f *testing.F) {
 				t.Errorf("Find = %+v, %v of %d %q", v, err, status, body)
 			}
 		}
-		got, err := x.Consume(t.Context(), 10, "", false)
+		got, err := x.Pull(t.Context(), PullCall{Do: PullHold, Top: 10})
 		if err == nil && status != 200 {
-			t.Errorf("Consume = %v of %d", got, status)
-		}
-		if n, err := x.Steal(t.Context(), 5); err == nil && (n < 0 || status != 200) {
-			t.Errorf("Steal = %d of %d", n, status)
+			t.Errorf("Pull = %v of %d", got, status)
 		}
 	})
 }

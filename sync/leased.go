@@ -2,7 +2,6 @@ package sync
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -41,14 +40,10 @@ type leasedReply struct {
 	More  bool       `json:"more,omitempty"`
 }
 
-// Leased lists the jobs that the peer has leased; see Leaser. The page is empty if the
-// peer runs 0.1.0, which lacks the route.
+// Leased lists the jobs that the peer has leased; see Leaser.
 func (cl *client) Leased(ctx context.Context, ids []jobs.ID, after jobs.ID, limit int) (LeasedPage, error) {
 	var r leasedReply
 	err := cl.net.call(ctx, findTimeout, http.MethodPost, "/peer/leased", leasedCall{cl.net.caller, ids, after, limit}, &r)
-	if errors.Is(err, errNotFoundAtPeer) {
-		return LeasedPage{}, nil
-	}
 	if err != nil {
 		return LeasedPage{}, err
 	}

@@ -319,6 +319,10 @@ func (co *core) behindError(now time.Time) error {
 	if co.nodeState(now) != StateBehind {
 		return nil
 	}
+	if err := co.peer.tooOldError(now); err != nil {
+		return err
+	}
+
 	peer := "its peer"
 	if name := co.store.Reading().Peer; name != "" {
 		peer = "node " + name
@@ -379,10 +383,7 @@ func (co *core) IsFollowing() bool {
 
 // canPeerStore reports whether the peer, according to its own reports, can store rows; mu is held.
 func (v *peerView) canPeerStore() bool {
-	if v.load.Storage == wire.StorageUnknown { // as from a peer of 0.4.0 or older
-		return !v.hasNoRoom
-	}
-	return v.load.Storage == wire.StorageWorks
+	return v.load.Storage != wire.StorageFails
 }
 
 // addState adds to l whether this node is behind, and whether it stores the peer's rows.
@@ -391,7 +392,7 @@ func (co *core) addState(l *Load) {
 	co.mu.Lock()
 	defer co.mu.Unlock()
 	isBehind := co.nodeState(now) == StateBehind
-	l.IsBehind = isBehind && co.pair.me.ProtoMax >= jobs.ProtoOrder
+	l.IsBehind = isBehind
 	l.IsStale = isBehind && co.hasFailedToStore(now)
 	if co.storeFailure(now) != "" {
 		l.Storage = wire.StorageFails

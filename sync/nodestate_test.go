@@ -98,8 +98,6 @@ func TestNodeState(t *testing.T) {
 	unpaired := func(s *stateTest) { s.feedReader.progress = awaitingPeer }
 	peerBehind := func(s *stateTest) { s.peer.load.IsBehind = true }
 	peerFull := func(s *stateTest) { s.peer.load.Storage = wire.StorageFails }
-	peerOlder := func(s *stateTest) { s.peer.load.Storage = wire.StorageUnknown }
-	noBlobRoom := func(s *stateTest) { s.peer.recordRoom(0) }
 	refills := func(s *stateTest) { s.backTo = 5 }
 	peerRefills := func(s *stateTest) { s.state.peerCursor = jobs.Cursor{At: 9, SeenHead: 9, BackTo: 5} }
 	unheard := func(s *stateTest) { s.isUnheard = true }
@@ -170,9 +168,6 @@ func TestNodeState(t *testing.T) {
 		{"caught up after a stall", events{readAll, stall, readAll, readAll}, StateCurrent},
 		{"full, and the peer is down", events{readAll, refuse, cut}, StateAlone},
 		{"full, like the peer", events{readAll, refuse, peerFull}, StateAlone},
-		{"full, and the peer only lacks room for blobs", events{readAll, refuse, noBlobRoom}, StateBehind},
-		{"full, beside an older peer with room", events{readAll, refuse, peerOlder}, StateBehind},
-		{"full, beside an older peer without room", events{readAll, refuse, peerOlder, noBlobRoom}, StateAlone},
 	} {
 		s := &stateTest{now: stateEpoch}
 		s.core = newShelved("a", 1, func() time.Time { return s.now }).core

@@ -19,8 +19,8 @@ type orderCall struct {
 
 func (orderCall) MaxBody() int64 { return 8 << 20 }
 
-// AskOrder asks the peer whether jobs of groups may start, and returns one answer per question. The peer must support
-// jobs.ProtoOrder. The error wraps ErrNoPeer if the peer does not respond.
+// AskOrder asks the peer whether jobs of groups may start, and returns one answer per question.
+// The error wraps ErrNoPeer if the peer does not respond.
 func (e *Engine) AskOrder(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.OrderAnswer, error) {
 	var answers []jobs.OrderAnswer
 	if err := e.net.call(ctx, stealTimeout, http.MethodPost, "/peer/order", orderCall{e.net.caller, questions}, &answers); err != nil {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 
+	"workmanager/jobs"
 	"workmanager/sync/wire"
 )
 
@@ -13,8 +15,9 @@ type pairing struct {
 	me        wire.Identity
 	isJoining bool // Config.Join has an address
 	store     Store
-	blobs     Contents // nil if the store keeps no blobs
 	log       *slog.Logger
+
+	tooOldBoot atomic.Pointer[jobs.ID] // see probeAge
 }
 
 // Paired reports whether there is a peer, or one is configured.
@@ -34,27 +37,18 @@ func (p *pairing) checkIdentity(id wire.Identity) *wire.Refusal {
 	switch {
 	case id.Cluster != p.me.Cluster:
 		return wire.Refusef(wire.RefusedCluster, "node %s is in cluster %q, but this node is in %q; give both the same --cluster", id.Node, id.Cluster, p.me.Cluster)
-	case id.ProtoMin > wire.ProtoMax || id.ProtoMax < wire.ProtoMin:
+	case id.ProtoMin > wire.ProtoMax:
 		return wire.Refusef(wire.RefusedProto, "node %s supports protocol versions %d to %d, this node %d to %d; upgrade the older node", id.Node, id.ProtoMin, id.ProtoMax, wire.ProtoMin, wire.ProtoMax)
 	case id.Store == p.me.Store:
 		return wire.Refusef(wire.RefusedSameStore, "node %s has a copy of the data directory of %s; empty one of the two directories", id.Node, p.me.Node)
 	case id.Node == p.me.Node:
 		return wire.Refusef(wire.RefusedSameNode, "two nodes are named %s; give one of them a different --name", id.Node)
-	case lacksPrograms(id) && p.blobs != nil && p.blobs.HasProgramJobs():
-		return p.refuseWithoutPrograms(id)
-	case id.ProtoMax < p.neededProtocol():
-		return p.refuseOldProtocol(id)
 	case known != "" && id.Node != known:
 		return wire.Refusef(wire.RefusedStranger, "node %s is already paired with node %s; %s is a third node", p.me.Node, known, id.Node)
+	case p.isTooOld(id):
+		return wire.Refusef(wire.RefusedTooOld, "node %s is too old to pair with node %s; stop node %[1]s, and upgrade it", id.Node, p.me.Node)
 	}
 	return nil
-}
-
-func (p *pairing) neededProtocol() int {
-	if p.blobs == nil {
-		return 0
-	}
-	return p.blobs.NeededProtocol()
 }
 
 // storePeer stores a node that was admitted as the peer, if there was none.

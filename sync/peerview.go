@@ -39,7 +39,9 @@ type peerView struct {
 	addrStored   bool          // the addresses are saved in the store
 	fetchErr     string        // error of the last blob fetch, "" on success
 	refused      string        // why the peer rejects this node, or ""
-	hasNoRoom    bool          // the peer's last Dispatch reported no free space
+
+	tooOld   string    // the refusal of a peer that is too old, or ""
+	tooOldAt time.Time // when that peer last answered
 
 	failedToStoreAt time.Time // when the peer last reported that it cannot store
 
@@ -231,9 +233,8 @@ func (v *peerView) hasRead(l jobs.LSeq) bool {
 	return c.Boot == v.hello.Boot && c.Covers(l)
 }
 
-// PeerProtocol returns the peer's highest protocol version, or 0 if the peer has not reported it since
-// this node started.
-func (v *peerView) PeerProtocol() int { return v.identity().ProtoMax }
+// HasReceivedHello reports whether the peer has answered since this node started.
+func (v *peerView) HasReceivedHello() bool { return v.identity().Node != "" }
 
 // Skew returns the peer's clock minus this node's, as last seen.
 func (v *peerView) Skew() time.Duration {

@@ -149,7 +149,7 @@ func (qs *quarantineSharer) shareRound(ctx context.Context) error {
 	}
 
 	_, err := qs.ShareQuarantines(ctx)
-	if errors.Is(err, ErrNoPeer) || errors.Is(err, errNotFoundAtPeer) { // the peer is unreachable, or predates 0.1.0
+	if errors.Is(err, ErrNoPeer) {
 		return nil
 	}
 	return err

@@ -40,11 +40,6 @@ func (h *quietHost) Find(context.Context, jobs.ID) (jobs.View, bool, error) {
 func (h *quietHost) PullHere(context.Context, PullCall) (PullReply, error) {
 	return PullReply{}, nil
 }
-func (h *quietHost) ConsumeHere(context.Context, int, string, bool) ([]jobs.Result, error) {
-	return nil, nil
-}
-
-func (h *quietHost) GiveAway(context.Context, string, int) ([]jobs.ID, error) { return nil, nil }
 
 // comparedNode is a node with a real store, whose feed is carried by hand and
 // whose comparisons go over HTTP.

@@ -514,9 +514,9 @@ func TestCompareUpgraded(t *testing.T) {
 			}
 			old := r.Job
 			old.Keep, old.Rungs = 0, ""
-			few := wire.ForSchema(r, wire.SchemaRungs-1)
 			const keyKeep, keyRungs = 22, 24 // of a ROW frame
-			ext := append(binary.AppendUvarint([]byte{keyKeep, 1, byte(few.Job.Keep), keyRungs}, uint64(len(few.Job.Rungs))), few.Job.Rungs...)
+			few := r.Job.Rungs.First(wire.FewRungs)
+			ext := append(binary.AppendUvarint([]byte{keyKeep, 1, byte(r.Job.Keep), keyRungs}, uint64(len(few))), few...)
 			n.behind("UPDATE jobs SET kept = NULL, ext = ?, rhash = ? WHERE id = ?", ext, old.Hash(), id[:])
 		}
 		p.pass(6*p.interval, true)

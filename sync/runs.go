@@ -24,7 +24,7 @@ type runsCall struct {
 	Runs
 }
 
-// ExchangeRuns sends this node's Runs and returns the peer's. Releases up to 0.2.0 lack the route.
+// ExchangeRuns sends this node's Runs and returns the peer's.
 func (cl *client) ExchangeRuns(ctx context.Context, ours Runs) (theirs Runs, err error) {
 	err = cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/runs", runsCall{cl.net.caller, ours}, &theirs)
 	return theirs, err

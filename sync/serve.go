@@ -77,11 +77,9 @@ func (s *server) routes() map[string]http.HandlerFunc {
 		"POST /peer/runs":       s.serveRuns,
 		"POST /peer/query":      s.serveQuery,
 		"POST /peer/gc":         s.serveFloor,
-		"POST /peer/steal":      s.serveSteal,
 		"POST /peer/fetch":      s.serveFetch,
 		"POST /peer/report":     s.serveReport,
 		"POST /peer/leased":     s.serveLeased,
-		"POST /peer/consume":    s.serveConsume,
 		"POST /peer/pull":       s.servePull,
 		"POST /peer/summary":    s.serveSummary,
 		"POST /peer/quarantine": s.serveQuarantine,
@@ -164,6 +162,7 @@ func (s *server) serveChanges(w http.ResponseWriter, r *http.Request) {
 	}
 
 	if err := s.core.recordRequest(r.Context(), req); err != nil { // even when stopping, because the request confirms rows
+		s.core.yieldIfTooOld(req.Node, err)
 		s.writeError(w, err)
 		return
 	}
@@ -216,7 +215,7 @@ func (a *feedResponse) run(ctx context.Context, req wire.Request) error {
 			if err != nil {
 				return err
 			}
-			return a.finish(&reply, req.Schema)
+			return a.finish(&reply)
 		}
 
 		// The hello is delayed because a busy node has new rows within leaseDelay, and then sends both in one write.
@@ -291,12 +290,11 @@ func (a *feedResponse) keepAlive() error {
 }
 
 // finish sends the reply's hello, its rows and the end frame. The hello replaces any earlier one, which could not know
-// Reset and LiveFrom. schema is the requester's schema version.
-func (a *feedResponse) finish(r *wire.Reply, schema int) error {
+// Reset and LiveFrom.
+func (a *feedResponse) finish(r *wire.Reply) error {
 	b := wire.AppendHello((*a.buf)[:0], &r.Hello)
 	for i := range r.Rows {
-		row := wire.ForSchema(r.Rows[i], schema)
-		b = wire.AppendRow(b, &row)
+		b = wire.AppendRow(b, &r.Rows[i])
 	}
 	b = wire.AppendEnd(b, &r.End)
 	if !a.isHelloSent { // the whole response is in b; a known length saves the final chunk of chunked encoding

@@ -105,7 +105,7 @@ func TestServe_hostile(t *testing.T) {
 		{"gc_negative", "POST", "/peer/gc", strings.Replace(floor(peerIdentity()), `"head":0`, `"head":-1`, 1), 400, wire.RefusedMalformed},
 		{"gc_before_the_feed_is_read", "POST", "/peer/gc", floor(peerIdentity()), 409, wire.RefusedRound},
 	}
-	for _, path := range []string{"gc", "steal", "consume", "summary"} {
+	for _, path := range []string{"gc", "fetch", "leased", "summary"} {
 		for name, b := range map[string]string{"empty": "", "null_byte": "\x00", "array": "[1]", "wrong_type": `{"node":1}`, "cut": `{"node":"b`, "huge": huge} {
 			list = append(list, request{path + "_" + name, "POST", "/peer/" + path, b, 400, wire.RefusedMalformed})
 		}
@@ -118,8 +118,8 @@ func TestServe_hostile(t *testing.T) {
 		v := wire.EncodeRequest(wire.Request{Identity: s.id, Cursor: jobs.Cursor{Boot: jobs.ID{1, 2}, At: 1, SeenHead: 1}})
 		list = append(list, request{"changes_of_" + s.code, "GET", "/peer/changes?" + v.Encode(), "", status, s.code},
 			request{"gc_of_" + s.code, "POST", "/peer/gc", floor(s.id), status, s.code},
-			request{"steal_of_" + s.code, "POST", "/peer/steal", body(s.id, `,"max":100`), status, s.code},
-			request{"consume_of_" + s.code, "POST", "/peer/consume", body(s.id, `,"top":100`), status, s.code},
+			request{"fetch_of_" + s.code, "POST", "/peer/fetch", body(s.id, ""), status, s.code},
+			request{"pull_of_" + s.code, "POST", "/peer/pull", body(s.id, `,"top":100`), status, s.code},
 			request{"summary_of_" + s.code, "POST", "/peer/summary", body(s.id, ""), status, s.code})
 	}
 	for _, tc := range list {
@@ -142,7 +142,7 @@ func TestServe_hostile(t *testing.T) {
 			if _, decided := x.Confirmed(w); decided {
 				t.Error("it decided what waits for the peer")
 			}
-			if n := x.host.consumes.Load() + x.host.gives.Load(); n != 0 {
+			if n := x.host.pulls.Load(); n != 0 {
 				t.Errorf("the node was asked %d times", n)
 			}
 			after := x.Peer()
@@ -161,7 +161,7 @@ func TestServe_hostile(t *testing.T) {
 func TestServe_methods(t *testing.T) {
 	x := newShelved("a", 1, time.Now)
 	for target, want := range map[string]int{
-		"POST /peer/changes": 405, "GET /peer/gc": 405, "GET /peer/steal": 405, "PUT /peer/consume": 405, "DELETE /peer/jobs/x": 405,
+		"POST /peer/changes": 405, "GET /peer/gc": 405, "GET /peer/fetch": 405, "PUT /peer/pull": 405, "DELETE /peer/jobs/x": 405,
 		"GET /peer/": 404, "GET /peer/jobs/": 404, "GET /peer/jobs/a/b": 404, "GET /peer/snapshot": 404,
 	} {
 		method, path, _ := strings.Cut(target, " ")
@@ -193,7 +193,7 @@ func TestServe_peer(t *testing.T) {
 			return wire.Reply{}, res
 		}
 		y := newShelved("b", 2, c.now) // reads as the peer does
-		reply, err := y.follower.readReply(t.Context(), bufio.NewReader(res.Body), func() {})
+		reply, err := y.follower.readReply(t.Context(), "", bufio.NewReader(res.Body), func() {})
 		if err != nil {
 			t.Fatalf("%s: %v", target, err)
 		}
@@ -226,7 +226,7 @@ func TestServe_peer(t *testing.T) {
 	post := func(path, more string) (int, string) {
 		t.Helper()
 		id := peerIdentity()
-		b, err := json.Marshal(caller{id.Node, id.Cluster, id.Store, id.Boot, [2]int{1, 1}})
+		b, err := json.Marshal(caller{id.Node, id.Cluster, id.Store, id.Boot, [2]int{id.ProtoMin, id.ProtoMax}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -241,14 +241,8 @@ func TestServe_peer(t *testing.T) {
 		}
 		return res.StatusCode, string(text)
 	}
-	for _, tc := range []struct{ path, more, want string }{
-		{"/peer/steal", `,"max":-5`, `{"ids":[]}`},
-		{"/peer/steal", `,"max":2`, `{"ids":["00000000-0000-0000-0000-000000000000","00000000-0000-0000-0000-000000000000"]}`},
-		{"/peer/consume", `,"top":-1`, `"iterations":2`},
-	} {
-		if status, text := post(tc.path, tc.more); status != 200 || !strings.Contains(text, tc.want) {
-			t.Errorf("%s with %s: %d %s, want %s", tc.path, tc.more, status, text, tc.want)
-		}
+	if status, text := post("/peer/pull", `,"top":-1`); status != 200 || !strings.Contains(text, `"iterations":2`) {
+		t.Errorf("a pull with a negative top: %d %s", status, text)
 	}
 
 	x.Stop()
@@ -470,7 +464,7 @@ func TestServe_certificates(t *testing.T) {
 		}
 		return s
 	}
-	for _, target := range []string{"GET " + asks(nil), "POST /peer/gc", "POST /peer/steal", "POST /peer/consume", "POST /peer/summary", "GET /peer/jobs/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"} {
+	for _, target := range []string{"GET " + asks(nil), "POST /peer/gc", "POST /peer/fetch", "POST /peer/pull", "POST /peer/summary", "GET /peer/jobs/0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801"} {
 		for _, name := range []string{"", "a", "c", "B", "b"} {
 			c := &clock{}
 			x := newShelved("a", 1, c.now)

@@ -14,11 +14,6 @@ type Contents interface {
 	Parked(id jobs.ID) bool
 	// Parking summarizes all parked versions.
 	Parking() jobs.Parking
-	// HasProgramJobs reports whether the store has any program job, applied or parked.
-	HasProgramJobs() bool
-	// NeededProtocol returns the highest jobs.NeededProtocol of the jobs that the store has had. It may
-	// return 0 instead of jobs.ProtoPrograms.
-	NeededProtocol() int
 	// Wants returns the blobs that parked versions lack, up to limit per size class.
 	Wants(ctx context.Context, limit int) ([]jobs.Want, error)
 	// Offer responds to the peer's request for a blob. The caller must close the body.

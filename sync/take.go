@@ -181,7 +181,7 @@ func (co *core) recordHello(ctx context.Context, h *wire.Hello) error {
 	co.peer.hello = *h
 	co.peer.head = h.Head
 	co.peer.clock = h.Now
-	co.peer.refused = ""
+	co.peer.refused, co.peer.tooOld = "", ""
 	co.peer.heads.record(now, h.Head)
 	co.peer.recordLoad(now, h.Load, isSameBoot)
 	co.state.peerComplete = h.Complete

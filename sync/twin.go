@@ -159,6 +159,10 @@ func (v *peerView) ExclusionReason() string {
 // CheckWritable returns an error if this node must reject writes, which would never be replicated. Just after
 // a start the call may wait for the peer's first response.
 func (v *peerView) CheckWritable(ctx context.Context) error {
+	if err := v.PeerTooOld(); err != nil {
+		return err
+	}
+
 	v.mu.Lock()
 	checkDone, reason := v.twins.checkDone, v.twins.excludedFor
 	v.mu.Unlock()

@@ -62,7 +62,7 @@ func (co *core) MinRetention() (d time.Duration, obstacle string) {
 	case co.state.session == SessionDown:
 		obstacle = peer + " is down"
 	case co.peer.load.MinRetention == 0:
-		obstacle = peer + " has no --min-retention, or runs 0.8.0"
+		obstacle = peer + " has no --min-retention"
 	case !co.mayAgreeOnFloor(r):
 		obstacle = peer + " is not in sync"
 	}

@@ -130,7 +130,6 @@ var rights = map[string]string{
 	"POST /worker/enrol/instance":            "n", // the instance itself is looked at
 	"GET /peer/changes":                      "p",
 	"POST /peer/gc":                          "p",
-	"POST /peer/steal":                       "p",
 	"POST /peer/fetch":                       "p",
 	"POST /peer/report":                      "p",
 	"POST /peer/content":                     "p",
@@ -142,7 +141,6 @@ var rights = map[string]string{
 	"POST /peer/query":                       "p",
 	"POST /peer/wake":                        "p",
 	"POST /peer/leased":                      "p",
-	"POST /peer/consume":                     "p",
 	"POST /peer/pull":                        "p",
 	"POST /peer/summary":                     "p",
 	"POST /peer/quarantine":                  "p",

@@ -126,9 +126,6 @@ type Tasks interface {
 	Adopt(ctx context.Context, names []string) ([]jobs.Upload, []error)
 	// Submit commits the jobs and returns an outcome for each. It does not release the inputs.
 	Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error)
-	// StoresHeaders reports whether Submit stores the headers of jobs. It drops them while the peer runs a release
-	// that lacks headers.
-	StoresHeaders() bool
 	// Reschedule moves the start of a delayed job to at, and returns one outcome. A zero or past time
 	// means now, which leaves a job that is already due unchanged.
 	Reschedule(ctx context.Context, id jobs.ID, at time.Time, ack jobs.Ack) ([]jobs.Outcome, error)

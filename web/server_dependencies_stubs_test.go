@@ -59,8 +59,6 @@ func (emptyBrowser) Watched([]string) []string { return nil }
 
 type noTasks struct{ Tasks }
 
-func (noTasks) StoresHeaders() bool { return true }
-
 type noLimits struct{ Limiter }
 
 func (noLimits) Limits(context.Context) (jobs.KindLimits, error) { return nil, nil }

@@ -3,7 +3,6 @@ package web
 import (
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -67,6 +66,7 @@ func (s *submitServer) reportHeaders(w http.ResponseWriter, r *http.Request, sub
 	}
 }
 
+// setHeadersStored sets the header without which a client of 0.17.0 warns that the headers are lost.
 func (s *submitServer) setHeadersStored(h http.Header) {
-	h.Set(api.HeaderHeadersStored, strconv.FormatBool(s.tasks.StoresHeaders()))
+	h.Set(api.HeaderHeadersStored, "true")
 }

@@ -41,7 +41,6 @@ func TestPlans(t *testing.T) {
 		// those of one instant are sorted, so LIMIT ends the scan.
 		"newest":  {newestSQL, "SEARCH jobs USING INDEX jobs_pull (home=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
 		"consume": {oldestSQL, "SEARCH jobs USING INDEX jobs_pull (home=? AND done_at>?); CORRELATED SCALAR SUBQUERY 1; SEARCH d USING PRIMARY KEY (id=?); USE TEMP B-TREE FOR LAST TERM OF ORDER BY"},
-		"pull":    {pullSQL, "SEARCH pulls USING PRIMARY KEY (key=?)"},
 		"key":     {listSQL, "SEARCH pulls USING PRIMARY KEY (key=?)"},
 
 		"list_created":   {listCreatedSQL, "SEARCH jobs USING INDEX jobs_created (created_at>?)"},

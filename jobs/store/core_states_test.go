@@ -35,10 +35,9 @@ var numberings = map[string][]string{
 		namedState(memberActive, "active"), namedState(memberParallel, "parallel"),
 		namedState(memberWaiting, "waiting"), namedState(memberScheduled, "scheduled"),
 	},
-	"role":          {namedState(asInput, "input"), namedState(asOutput, "output"), namedState(asRetryInput, "retry input")},
-	"mark":          {namedState(markNone, "none"), namedState(markMissing, "missing"), namedState(markExpired, "expired")},
-	"sweep_stage":   {namedState(SweepNone, "none")},
-	"peer_protocol": {namedState(jobs.ProtoPrograms, "programs"), namedState(jobs.ProtoSchedules, "schedules")},
+	"role":        {namedState(asInput, "input"), namedState(asOutput, "output"), namedState(asRetryInput, "retry input")},
+	"mark":        {namedState(markNone, "none"), namedState(markMissing, "missing"), namedState(markExpired, "expired")},
+	"sweep_stage": {namedState(SweepNone, "none")},
 }
 
 func TestStates_constantsAgreeWithGo(t *testing.T) {

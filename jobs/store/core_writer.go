@@ -107,7 +107,7 @@ func newWriter(s *Store) *writer {
 	w.members = &memberWriter{db: w.db}
 	w.tasks = &taskWriter{
 		db: w.db, peer: w.peer, tallies: w.tallies, kinds: w.kinds, rows: w.rows, members: w.members,
-		opt: &s.opt, clock: &s.clock, leased: &s.leased, versions: &s.versions, release: &s.release, fair: &s.fair,
+		opt: &s.opt, clock: &s.clock, leased: &s.leased, versions: &s.versions, fair: &s.fair,
 	}
 	w.refs = &refWriter{
 		db: w.db, peer: w.peer, rows: w.rows, tasks: w.tasks,
@@ -129,7 +129,7 @@ func newWriter(s *Store) *writer {
 	}
 	w.leases = &leaseWriter{
 		db: w.db, peer: w.peer, kinds: w.kinds, rows: w.rows, tasks: w.tasks, refs: w.refs, jobs: w.jobs, groups: w.groups,
-		clock: &s.clock, release: &s.release, tickets: s.Leases,
+		clock: &s.clock, tickets: s.Leases,
 	}
 	w.intake = &intakeWriter{
 		tallies: w.tallies, kinds: w.kinds, counts: w.counts, rows: w.rows, members: w.members, tasks: w.tasks, refs: w.refs, parked: w.parked,

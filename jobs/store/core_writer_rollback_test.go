@@ -104,7 +104,7 @@ func (f *cacheFixture) caches(ids []jobs.ID) string {
 	}
 	fmt.Fprintln(&b, "counts:", homes, kinds, f.w.counts.open(), f.w.tallies.byOwner, f.Parking().Jobs, *sizes)
 	fmt.Fprintln(&b, "owners:", f.JobTable.owned.open, f.JobTable.owned.pending, f.w.refs.usage, f.Blobs.files.InlineBytes(), f.disk.inlineBytes.Load())
-	fmt.Fprintln(&b, "positions:", f.Head(), f.ResultsHead(), f.Reading(), f.floor.Load(), f.Replica.NeededProtocol())
+	fmt.Fprintln(&b, "positions:", f.Head(), f.ResultsHead(), f.Reading(), f.floor.Load())
 	return b.String()
 }
 

@@ -171,10 +171,8 @@
 //	replica_spare.go           keeps failed jobs and unconsumed results from early deletion
 //	replica_obsolete.go        open rows from before that time
 //	replica_compare.go         digests for comparing the nodes, and Recount
-//	replica_protocol.go        what the peer's release supports, and what this store needs
 //	replica_quarantine.go      quarantined workers, and values to recompute
 //	replica_sweep.go           drops progress that may be a quarantined worker's
-//	oldpeer.go                 what only peers of 0.4.0 or older need, of any part
 //
 // [Browser] answers the queries of the dashboard and the command line:
 //

@@ -332,13 +332,7 @@ func (d *driver) pull(top int) error {
 	if d.rng.IntN(2) == 0 {
 		key = fmt.Sprint(d.rng.Uint64())
 	}
-	var got []jobs.Result
-	var err error
-	if d.rng.IntN(5) == 0 { // as beside a peer of 0.1.0
-		got, err = d.s.ResultQueue.Consume(context.Background(), owner, top, key)
-	} else {
-		got, err = d.deliver(owner, top, key)
-	}
+	got, err := d.deliver(owner, top, key)
 	if err != nil {
 		return err
 	}
@@ -397,7 +391,7 @@ func (p keyedPull) check(s *store.Store, key string) error {
 	if err != nil {
 		return err
 	}
-	if !got.Known || !got.Whole || !slices.Equal(got.IDs, p.ids) {
+	if !got.Known || !slices.Equal(got.IDs, p.ids) {
 		return fmt.Errorf("PullList(%s) = %+v, want %v", key, got, p.ids)
 	}
 	return nil

@@ -137,7 +137,6 @@ func refusesAll(t *testing.T, s *store.Store) {
 	for name, call := range map[string]func() error{
 		"Enqueue": func() error { _, err := s.JobTable.Enqueue(ctx, storetest.HashJobs(t, 1, 2)); return err },
 		"Record":  func() error { _, err := s.JobTable.Record(ctx, complete(storetest.HashJobs(t, 1, 2))); return err },
-		"Consume": func() error { _, err := s.ResultQueue.Consume(ctx, "", 1, "key"); return err },
 		"Hold":    func() error { _, err := s.ResultQueue.Hold(ctx, "", 1); return err },
 		"Mark":    func() error { _, err := s.ResultQueue.MarkPulled(ctx, []jobs.ID{{1}}); return err },
 		"Key":     func() error { _, err := s.ResultQueue.PullList(ctx, "", "key"); return err },
@@ -221,7 +220,7 @@ func TestDiskFullRecovers(t *testing.T) {
 	for name, call := range map[string]func() error{
 		"Enqueue": func() error { _, err := s.JobTable.Enqueue(ctx, storetest.HashJobs(t, 9, 2)); return err },
 		"Record":  func() error { _, err := s.JobTable.Record(ctx, complete(kept)); return err },
-		"Consume": func() error { _, err := s.ResultQueue.Consume(ctx, "", 1, "key"); return err },
+		"Note":    func() error { _, err := s.ResultQueue.NotePull(ctx, "", "key", nil, false); return err },
 	} {
 		for range 3 {
 			if err := call(); jobs.CodeOf(err) != jobs.CodeDiskFull {

@@ -133,12 +133,12 @@ func TestOwnedConsume(t *testing.T) {
 	}
 	mustEnqueue(t, s, batch)
 	for _, owner := range owners[1:] {
-		first, err := s.ResultQueue.Consume(t.Context(), owner, 4, "key")
-		again, err2 := s.ResultQueue.Consume(t.Context(), owner, 4, "key")
+		first, err := consume(t.Context(), s.ResultQueue, owner, 4, "key")
+		again, err2 := consume(t.Context(), s.ResultQueue, owner, 4, "key")
 		if err := errors.Join(err, err2); err != nil || len(first) != 4 || !slices.Equal(idsOf(first), idsOf(again)) {
 			t.Errorf("%s: %v, then by the same key %v, %v; want 4 and the same", owner, idsOf(first), idsOf(again), err)
 		}
-		rest, err := s.ResultQueue.Consume(t.Context(), owner, 100, "")
+		rest, err := consume(t.Context(), s.ResultQueue, owner, 100, "")
 		if err != nil || len(rest) != 6 {
 			t.Errorf("%s: %d more results, %v, want 6", owner, len(rest), err)
 		}
@@ -148,7 +148,7 @@ func TestOwnedConsume(t *testing.T) {
 			}
 		}
 	}
-	if left, err := s.ResultQueue.Consume(t.Context(), "", 100, "key"); err != nil || len(left) != 10 {
+	if left, err := consume(t.Context(), s.ResultQueue, "", 100, "key"); err != nil || len(left) != 10 {
 		t.Errorf("everybody's: %d results, %v, want the 10 that have no owner", len(left), err)
 	}
 }

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"context"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -8,7 +9,6 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -214,7 +214,7 @@ func TestNewest(t *testing.T) {
 	for _, i := range order {
 		mustRecord(t, s, complete(batch[i:i+1]))
 	}
-	if _, err := s.ResultQueue.Consume(t.Context(), "", 4, ""); err != nil {
+	if _, err := consume(t.Context(), s.ResultQueue, "", 4, ""); err != nil {
 		t.Fatal(err)
 	}
 	mustPurge(t, s, batch[order[29]].ID)
@@ -242,6 +242,32 @@ func idsOf(results []jobs.Result) []jobs.ID {
 	return ids
 }
 
+// consume makes the calls of a consuming pull at a single node.
+func consume(ctx context.Context, queue *store.ResultQueue, owner string, top int, key string) ([]jobs.Result, error) {
+	known, err := queue.PullList(ctx, owner, key)
+	if err != nil {
+		return nil, err
+	}
+	if known.Known {
+		results, _, _, err := queue.ResultsOf(ctx, known.IDs)
+		return results, err
+	}
+
+	held, err := queue.Hold(ctx, owner, top)
+	if err != nil {
+		return nil, err
+	}
+	defer queue.Release(held.N)
+
+	if key != "" {
+		if _, err := queue.NotePull(ctx, owner, key, idsOf(held.Results), false); err != nil {
+			return nil, err
+		}
+	}
+	_, err = queue.MarkPulled(ctx, idsOf(held.Results))
+	return held.Results, err
+}
+
 // TestConsume: each result is handed out once, however many calls run at a time.
 func TestConsume(t *testing.T) {
 	s := open(t, store.Options{})
@@ -253,9 +279,9 @@ func TestConsume(t *testing.T) {
 	for range 8 {
 		wg.Go(func() {
 			for {
-				got, err := s.ResultQueue.Consume(t.Context(), "", 130, "")
+				got, err := consume(t.Context(), s.ResultQueue, "", 130, "")
 				if err != nil {
-					t.Errorf("Consume() = %v", err)
+					t.Errorf("consume() = %v", err)
 					return
 				}
 				mu.Lock()
@@ -277,59 +303,23 @@ func TestConsume(t *testing.T) {
 	}
 }
 
-// TestConsumeKey: one key is one batch: for a retry, for one that overlaps with
-// the first call, and for one after a crash between the slices.
-func TestConsumeKey(t *testing.T) {
-	tier.Slow(t)
-	t.Parallel()
+func TestConsume_keyOmitsPurgedResultsAndExpires(t *testing.T) {
 	dir := t.TempDir()
 	s := storetest.Open(t, dir, store.Options{})
-	batch := storetest.HashJobs(t, 3500, 1)
-	mustEnqueue(t, s, batch)
-	answers := make(chan []jobs.Result, 4)
-	for range cap(answers) {
-		go func() {
-			got, err := s.ResultQueue.Consume(t.Context(), "", 1500, "key")
-			if err != nil {
-				t.Errorf("Consume() = %v", err)
-			}
-			answers <- got
-		}()
-	}
-	first := <-answers
-	if len(first) != 1500 {
-		t.Errorf("Consume(1500) = %d results", len(first))
-	}
-	for range cap(answers) - 1 {
-		if got := <-answers; !slices.Equal(got, first) {
-			t.Errorf("Consume() with one key at one time = %d results, not those of the first call", len(got))
-		}
-	}
-	if c := s.Counts(); c.Pulled != 1500 {
-		t.Errorf("Counts().Pulled = %d, want 1500", c.Pulled)
+	mustEnqueue(t, s, storetest.HashJobs(t, 15, 1))
+	got, err := consume(t.Context(), s.ResultQueue, "", 20, "key")
+	if err != nil || len(got) != 15 {
+		t.Fatalf("consume(20) = %d results, %v, want 15", len(got), err)
 	}
 
-	// As a crash after the first slice leaves it.
-	half, err := s.ResultQueue.Consume(t.Context(), "", 1000, "crashed")
-	if err != nil {
-		t.Fatal(err)
-	}
-	execSQL(t, dir, "UPDATE pulls SET whole = 0 WHERE length(ids) = 16000")
-	got, err := s.ResultQueue.Consume(t.Context(), "", 1500, "crashed")
-	if err != nil || len(got) != 1500 || !slices.Equal(got[:1000], half) {
-		t.Errorf("Consume(1500) after a crash = %d results, %v, want 1500 that begin with the first 1000", len(got), err)
-	}
 	mustPurge(t, s, got[0].ID)
-	if again, err := s.ResultQueue.Consume(t.Context(), "", 1500, "crashed"); err != nil || !slices.Equal(again, got[1:]) {
-		t.Errorf("Consume() after a purge = %d results, %v, want the %d others", len(again), err, len(got)-1)
+	if again, err := consume(t.Context(), s.ResultQueue, "", 20, "key"); err != nil || !slices.Equal(again, got[1:]) {
+		t.Errorf("consume() after a purge = %d results, %v, want the %d others", len(again), err, len(got)-1)
 	}
-	rest, err := s.ResultQueue.Consume(t.Context(), "", 10000, "")
-	if err != nil || len(rest) != 500 {
-		t.Errorf("Consume(10000) = %d results, %v, want 500", len(rest), err)
-	}
+
 	// A key is forgotten with retention, also where no row is dropped.
-	if none, err := s.ResultQueue.Consume(t.Context(), "", 5, "empty"); err != nil || len(none) != 0 {
-		t.Errorf("Consume() = %v, %v, want none", none, err)
+	if none, err := consume(t.Context(), s.ResultQueue, "", 5, "empty"); err != nil || len(none) != 0 {
+		t.Errorf("consume() = %v, %v, want none", none, err)
 	}
 	for {
 		if expire(t, s, time.Now().Add(time.Hour)) == 0 {

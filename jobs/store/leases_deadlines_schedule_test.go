@@ -61,8 +61,8 @@ func TestScheduledJob_waitsAcrossARestartAndThenCountsAsNew(t *testing.T) {
 	if err != nil || byID.Ticket != "" || k.lease("w") != nil {
 		t.Fatalf("the job was leased before its start (%v)", err)
 	}
-	if c := k.Kinds()[0]; c.Queued != 1 || c.Delayed != 1 || c.Scheduled != 1 || k.Replica.NeededProtocol() != jobs.ProtoSchedules {
-		t.Errorf("counts before the start: %+v; NeededProtocol: %v", c, k.Replica.NeededProtocol())
+	if c := k.Kinds()[0]; c.Queued != 1 || c.Delayed != 1 || c.Scheduled != 1 {
+		t.Errorf("counts before the start: %+v", c)
 	}
 	k.advance(time.Second)
 	if since, err := k.TaskTable.OldestTask(t.Context(), "copy"); err != nil || !since.Equal(start) {
@@ -76,8 +76,8 @@ func TestScheduledJob_waitsAcrossARestartAndThenCountsAsNew(t *testing.T) {
 func TestScheduledJob_inThePastRunsNowAndNeedsNoNewPeer(t *testing.T) {
 	k := newTaskStore(t)
 	k.submitOrder(jobs.Order{ID: jobs.ID{1}, RunAt: time.Date(1900, 1, 1, 0, 0, 0, 0, time.UTC)})
-	if k.lease("w") == nil || k.Replica.NeededProtocol() != 0 {
-		t.Errorf("not leased, or NeededProtocol is %v", k.Replica.NeededProtocol())
+	if k.lease("w") == nil {
+		t.Error("the job is not leased")
 	}
 }
 

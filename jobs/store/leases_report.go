@@ -142,7 +142,6 @@ type leaseWriter struct {
 	jobs    *jobWriter
 	groups  *groupWriter
 	clock   *leaseClock
-	release *protocolVersions
 	tickets *Leases
 
 	sharedLosses map[string]time.Time // when each worker last lost one of several leases

@@ -20,7 +20,7 @@ import (
 // either node accepts a ticket.
 //
 // A ticket consists of the job ID, the attempt number, the terms, and an HMAC of these. A short ticket has
-// no terms. Releases up to 0.4.0 support only short tickets, so a node issues those while its peer runs such a release.
+// no terms. Only 0.17.0 issues those, while it does not know its peer's protocol.
 type ticket struct {
 	id             jobs.ID
 	attempt        int          // not unique: during a partition, both nodes can lease the job
@@ -85,8 +85,6 @@ func (s *Leases) TrustTicketKeys(ctx context.Context, theirs [][]byte) error {
 // TicketPeer describes the node that accepts this node's tickets too. Its methods must not block or call
 // the store.
 type TicketPeer interface {
-	// PeerProtocol returns the peer's highest protocol version, or 0 if that is not known.
-	PeerProtocol() int
 	// Skew returns the peer's clock minus this node's, as last seen.
 	Skew() time.Duration
 }
@@ -102,19 +100,16 @@ func (s *Leases) startOf(t *ticket) time.Time {
 // issueTicket returns the ticket of the lease that t has just been given.
 func (w *leaseWriter) issueTicket(j *jobs.Job, t *jobs.Task) string {
 	b := appendTicketPrefix(make([]byte, 0, ticketPrefixBytes+ticketTermsBytes+ticketSumBytes), j.ID, t.Attempt)
-	// Add the terms if the peer supports them. Also add them if the short ticket would be void, because this node
-	// has issued the same one before, for an action that a merge has since replaced (see voidShortTickets).
-	if !w.needsShortTickets() || slices.Contains(t.VoidTickets, tagOf(w.tickets.sign(b))) {
-		b = append(b, j.V1[:8]...)
-		b = binary.BigEndian.AppendUint32(b, j.Retries)
-		b = binary.BigEndian.AppendUint64(b, uint64(micros(t.Since)))
-		b = binary.BigEndian.AppendUint32(b, uint32(t.Period.Milliseconds()))
-		enforce := byte(0)
-		if !t.TimeoutAt.IsZero() {
-			enforce = 1
-		}
-		b = append(b, enforce)
+	b = append(b, j.V1[:8]...)
+	b = binary.BigEndian.AppendUint32(b, j.Retries)
+	b = binary.BigEndian.AppendUint64(b, uint64(micros(t.Since)))
+	b = binary.BigEndian.AppendUint32(b, uint32(t.Period.Milliseconds()))
+	enforce := byte(0)
+	if !t.TimeoutAt.IsZero() {
+		enforce = 1
 	}
+	b = append(b, enforce)
+
 	return base64.RawURLEncoding.EncodeToString(append(b, w.tickets.sign(b)...))
 }
 

@@ -8,6 +8,8 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
+const replaceMetaSQL = `INSERT INTO meta (k, v) VALUES (?1, ?2) ON CONFLICT (k) DO UPDATE SET v = ?2`
+
 // SweepStage is how far the sweep after the latest quarantine has come. A sweep restarts the chains whose progress
 // may be the quarantined worker's; see package verify. The values are stored.
 type SweepStage int

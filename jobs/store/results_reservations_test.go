@@ -32,9 +32,6 @@ func TestHold_reservesResultsUntilReleaseOrExpiry(t *testing.T) {
 			t.Fatalf("result %v is in two holds", id)
 		}
 	}
-	if got, err := s.ResultQueue.Consume(t.Context(), "", 10, ""); err != nil || len(got) != 0 {
-		t.Errorf("Consume() while all results are held = %d, %v", len(got), err)
-	}
 	hold(10, 0)
 
 	if missing, err := s.ResultQueue.MarkPulled(t.Context(), append(idsOf(first.Results), jobs.ID{1})); err != nil || !slices.Equal(missing, []jobs.ID{{1}}) {
@@ -115,7 +112,7 @@ func TestNotePull_keepsListUnlessReplaced(t *testing.T) {
 	a, b := []jobs.ID{{1}, {2}}, []jobs.ID{{3}}
 	note := func(ids []jobs.ID, over bool, want []jobs.ID) {
 		t.Helper()
-		if l, err := s.ResultQueue.NotePull(t.Context(), "me", "key", ids, over); err != nil || !l.Known || !l.Whole || !slices.Equal(l.IDs, want) {
+		if l, err := s.ResultQueue.NotePull(t.Context(), "me", "key", ids, over); err != nil || !l.Known || !slices.Equal(l.IDs, want) {
 			t.Errorf("NotePull(%v, %v) = %+v, %v, want %v", ids, over, l, err, want)
 		}
 	}
@@ -127,11 +124,5 @@ func TestNotePull_keepsListUnlessReplaced(t *testing.T) {
 	note(b, true, b)
 	if l, err := s.ResultQueue.PullList(t.Context(), "other", "key"); err != nil || l.Known {
 		t.Errorf("PullList() of another client's key = %+v, %v", l, err)
-	}
-	if _, err := s.ResultQueue.Consume(t.Context(), "", 5, "alone"); err != nil {
-		t.Fatal(err)
-	}
-	if l, err := s.ResultQueue.NotePull(t.Context(), "", "alone", a, true); err != nil || !l.Known || l.Whole {
-		t.Errorf("NotePull() must not replace a list made by Consume: %+v, %v", l, err)
 	}
 }

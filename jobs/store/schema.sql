@@ -395,9 +395,6 @@ CREATE INDEX tallies_rank ON tallies (rank, kind, owner, error);
 --   gc_floor            the retention floor: ended jobs from before this time (see jobs.gc_after) are deleted
 --   gc_promise          this node will create no job from before this time, so the floor may rise to it
 --   scrub               1 while unused space in the file may still hold data of a purged job
---   peer_protocol       the protocol version that the peer supports
---   needed_protocol     the protocol version that the stored jobs require
---   older_peer          1 if the peer runs release 0.1.0
 --   sweep_stage         how far the jobs were cleared of a quarantined worker's progress (`SweepStage`):
 --                       0 no sweep, 1 done, 2 done here but perhaps not at the peer, 3 not done here
 --   sweep_at            when that stage began
@@ -407,8 +404,8 @@ CREATE INDEX tallies_rank ON tallies (rank, kind, owner, error);
 --   starts:KIND         the recent starts of a kind with a rate limit, as JSON (`SavedStarts`)
 --   launch [OWNER,RUN]  the program, stdin and directory of a run (`jobs.Launch`)
 --   segment NAME        only at the node that lists a user's local runs: how far it has imported a journal
---   peer_schedules, peer_contents, has_schedules
---                       flags of schema 8 and earlier, read only if peer_protocol or needed_protocol is absent
+--   peer_protocol, needed_protocol, older_peer, peer_schedules, peer_contents, has_schedules
+--                       left in older databases, and never read
 CREATE TABLE meta (
   k TEXT PRIMARY KEY,
   v ANY
@@ -474,11 +471,11 @@ CREATE TABLE pulls (
   -- A hash of the owner and the idempotency key.
   key        BLOB    PRIMARY KEY CHECK (length(key) = 16),
   at         INTEGER NOT NULL,
-  -- The pull has finished: no more results are added.
+  -- Written as 1, and never read.
   whole      INTEGER NOT NULL CHECK (whole IN (0, 1)),
   -- The IDs of the delivered jobs, concatenated.
   ids        BLOB    NOT NULL,
-  -- ids has the results of both nodes. It is 0 beside a peer of release 0.1.0, where each node lists its own.
+  -- Written as 1, and never read.
   whole_list INTEGER NOT NULL DEFAULT 0 CHECK (whole_list IN (0, 1))
 ) WITHOUT ROWID, STRICT;
 

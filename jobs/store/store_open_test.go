@@ -396,9 +396,6 @@ func TestMigrations(t *testing.T) {
 			if got := s.Reading(); got != want {
 				t.Errorf("%s: Reading() = %+v, want %+v", golden, got, want)
 			}
-			if s.Replica.PeerIsOlder() != (version < 7) {
-				t.Errorf("%s: PeerIsOlder() = %t", golden, s.Replica.PeerIsOlder())
-			}
 			if floor, _ := s.Floor(); !floor.Equal(time.Date(2026, 2, 1, 0, 1, 0, 0, time.UTC)) {
 				t.Errorf("%s: the floor is %v", golden, floor)
 			}

@@ -101,7 +101,6 @@ type taskWriter struct {
 	clock    *leaseClock
 	leased   *leaseCache
 	versions *taskVersions
-	release  *protocolVersions
 	fair     *fairKinds
 
 	lastTask int64 // upper bound on the row numbers of tasks
@@ -121,7 +120,6 @@ func (w *taskWriter) load(context.Context) error {
 func (w *taskWriter) commit() {
 	w.versions.advance(w.order)
 	w.leased.add(w.toCache)
-	w.release.commit()
 	w.callOnTasks()
 	w.reset()
 }
@@ -129,7 +127,6 @@ func (w *taskWriter) commit() {
 func (w *taskWriter) rollback() {
 	w.versions.advance(w.order)
 	w.leased.clear()
-	w.release.rollback()
 	w.reset()
 }
 
@@ -235,9 +232,6 @@ func (w *taskWriter) insert(t *cachedTask, action []byte) error {
 	if err := w.enterPhase(t, jobs.Over, member{}); err != nil {
 		return err
 	}
-	if err := w.release.raiseNeededProtocol(w.db, &t.taskRow); err != nil {
-		return err
-	}
 
 	if bytes.Equal(action, t.plainAction()) {
 		return nil
@@ -247,10 +241,6 @@ func (w *taskWriter) insert(t *cachedTask, action []byte) error {
 
 // save stores the attempts, needs and output of an existing task.
 func (w *taskWriter) save(t *taskRow) error {
-	if err := w.release.raiseNeededProtocol(w.db, t); err != nil { // a merge may have copied in the options of another submission
-		return err
-	}
-
 	c, err := w.edit(t.n)
 	if err != nil {
 		return err
@@ -503,7 +493,6 @@ func (w *taskWriter) prepare() error {
 	}
 
 	w.leased.remove(w.order)
-	w.release.prepare()
 	return nil
 }
 

@@ -500,7 +500,7 @@ func TestTasks_areListedButNotPulled(t *testing.T) {
 	if got, err := k.ResultQueue.Newest(t.Context(), "", 10); err != nil || len(got) != 3 {
 		t.Errorf("Newest() = %d results (%v), want the 3 hash jobs", len(got), err)
 	}
-	if got, err := k.ResultQueue.Consume(t.Context(), "", 10, ""); err != nil || len(got) != 3 {
+	if got, err := consume(t.Context(), k.ResultQueue, "", 10, ""); err != nil || len(got) != 3 {
 		t.Errorf("Consume() = %d results (%v), want the 3 hash jobs", len(got), err)
 	}
 }

@@ -73,7 +73,7 @@ func TestSecurity_keys(t *testing.T) {
 			{"wrong", wrong, "GET", "/status", 401}, {"another pair's", other.Tokens["operator"], "GET", "/status", 401},
 			{"client", made.Tokens["client"], "GET", "/status", 200}, {"client", made.Tokens["client"], "GET", "/v1/fleet", 403},
 			{"client", made.Tokens["client"], "GET", "/peer/changes", 403}, {"client", made.Tokens["client"], "POST", "/worker/enrol", 403},
-			{"operator", made.Tokens["operator"], "GET", "/v1/fleet", 200}, {"operator", made.Tokens["operator"], "POST", "/peer/steal", 403},
+			{"operator", made.Tokens["operator"], "GET", "/v1/fleet", 200}, {"operator", made.Tokens["operator"], "POST", "/peer/fetch", 403},
 			{"worker", made.Tokens["worker"], "PUT", "/enqueue?iterations=5", 403}, {"worker", made.Tokens["worker"], "GET", "/v1/results", 403},
 		} {
 			for _, n := range nodes {

@@ -177,7 +177,7 @@ func TestSecurity_secrets(t *testing.T) {
 			{"GET", "/v1/status", "", wrong}, {"GET", "/v1/status?token=" + client, "", ""}, {"GET", "/" + client, "", client}, {"GET", "/v1/jobs/" + operator, "", client},
 			{"GET", "/v1/jobs?after=" + client, "", client}, {"PUT", "/enqueue?iterations=" + client, "x", client}, {"POST", "/v1/jobs", `{"data":"` + client + `"}`, client},
 			{"POST", "/worker/enrol", `{"name":"` + operator + `"}`, p.made.Tokens["worker"]}, {"POST", "/worker/lease", `{"worker":{"name":"` + client + `"}}`, client},
-			{"POST", "/login", "token=" + wrong, ""}, {"POST", "/peer/steal", `{"node":"b"}`, operator}, {"POST", "/v1/fleet?do=nosuch&instance=i-1", "", operator},
+			{"POST", "/login", "token=" + wrong, ""}, {"POST", "/peer/fetch", `{"node":"b"}`, operator}, {"POST", "/v1/fleet?do=nosuch&instance=i-1", "", operator},
 			{"PUT", "/enqueue?iterations=2&priority=x", "input that is refused, of a customer", client}, {"DELETE", "/v1/jobs/" + client, "", client},
 		} {
 			if r, err := n.AskTLS(row.method, row.path, row.body, row.token); err != nil || r.Status >= 500 || r.Status < 300 && row.path != "/login" { // which leads back to its page

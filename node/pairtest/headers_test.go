@@ -132,17 +132,5 @@ func TestPrograms_headersLiveAsLongAsTheInput(t *testing.T) {
 		for _, j := range failed {
 			p.requireHeaders(j, nil, p.y)
 		}
-	}, nil}, {"beside an older peer the job is stored without them", func(p *virtualPair) {
-		p.y.protocol = jobs.ProtoOrder
-		p.y.restart()
-		p.settle()
-		p.require(!p.x.tasks.Dispatcher.StoresHeaders(), "x claims to store headers")
-		p.requireHeaders(p.x.submitWithHeaders(smallBlob), nil, p.nodes()...)
-	}, nil}, {"a node that restarts alone remembers its peer's release", func(p *virtualPair) {
-		p.sleep(time.Minute)
-		p.y.crash()
-		p.x.restart()
-		p.require(p.x.tasks.Dispatcher.StoresHeaders(), "x does not store headers")
-		p.y.start()
 	}, nil}})
 }

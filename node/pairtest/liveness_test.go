@@ -25,14 +25,13 @@ var livenessScenarios = []scenario{
 	refusingPeer.scenario(bothRestart),
 	missingBlobs.scenario(bothRestart),
 	steadyOverload.scenario(bothRestart, jobs.RuleFirstServes),
-	oldPeer.scenario(bothRestart),
 }
 
 func TestPrograms_livenessWithEachRestart(t *testing.T) {
 	tier.Soak(t)
 	faults := []lastingFault{
 		oneWayCut, oneWayCutWithGossip, gossipWithoutHTTP, refusingPeer, refusedFeeds, refusedQuestions, refusedClaims,
-		missingBlobs, steadyOverload, oldPeer, overloadedOldPeer,
+		missingBlobs, steadyOverload,
 	}
 	var scenarios []scenario
 	for _, fault := range faults {
@@ -71,8 +70,6 @@ var (
 	refusedClaims       = lastingFault{"both refuse claims", func(p *virtualPair) { p.refuseAtBoth(claimRoute) }, nil}
 	missingBlobs        = lastingFault{"blobs that never arrive", (*virtualPair).withholdBlobs, nil}
 	steadyOverload      = lastingFault{"steady overload", (*virtualPair).beginOverload, (*virtualPair).overload}
-	oldPeer             = lastingFault{"a peer with protocol 4", (*virtualPair).downgrade, nil}
-	overloadedOldPeer   = lastingFault{"a peer with protocol 4, under overload", (*virtualPair).downgradeAndOverload, (*virtualPair).overload}
 )
 
 func (f lastingFault) scenario(r restarts, mutants ...string) scenario {
@@ -94,19 +91,6 @@ func (p *virtualPair) withholdBlobs() {
 		n.blockRequests(blobRoute)
 		n.submitMembers(largeBlob, p.member(p.newGroup(), jobs.Ordered))
 	}
-}
-
-// downgrade restarts y as a node that, like the previous release, has no route for questions about order.
-func (p *virtualPair) downgrade() {
-	p.y.protocol = jobs.ProtoGroups
-	p.y.restart()
-	p.settle()
-	p.y.blockRequests(orderRoute)
-}
-
-func (p *virtualPair) downgradeAndOverload() {
-	p.downgrade()
-	p.beginOverload()
 }
 
 func (p *virtualPair) beginOverload() {

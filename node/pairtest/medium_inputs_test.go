@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/sync/wire"
 )
 
 // submitMedium submits a new job with a medium input.
@@ -52,7 +53,7 @@ func TestMediumInputs_reachThePeer(t *testing.T) {
 			}
 		}},
 		{name: "as a file at a peer with protocol 6", run: func(p *virtualPair) {
-			p.y.protocol = jobs.ProtoHeaders
+			p.y.protocol = wire.ProtoInputs - 1
 			p.y.restart()
 			p.settle()
 

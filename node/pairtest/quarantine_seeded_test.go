@@ -2,6 +2,7 @@ package pairtest
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -9,6 +10,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/lease"
+	peersync "workmanager/sync"
 	"workmanager/web/api"
 )
 
@@ -126,7 +129,8 @@ func (w *quarantineWalk) walk(steps int, workers ...string) {
 		case action == 3:
 			w.sleep(8 * time.Second)
 		case action < 6:
-			moved, err := n.queue.GiveAway(w.ctx, n.peer.cfg.Name, 3)
+			next := lease.Want{Before: math.MaxInt64, Jobs: 3, Iterations: math.MaxUint64}
+			moved, _, err := n.queue.GiveWanted(w.ctx, n.peer.cfg.Name, peersync.Fetch{Wants: []lease.Want{next}})
 			w.logf("%s gives away %v: %v", n, moved, err)
 		case action < 12 || len(w.leases) == 0:
 			w.lease(n, workers[w.rng.IntN(len(workers))])

@@ -166,17 +166,6 @@ func (c *canceller) completedAtPeer(ctx context.Context, outcomes []*jobs.Outcom
 
 	arg, _ := json.Marshal(ids) // encoding IDs cannot fail
 	body, err := c.pair.Query(ctx, completedTopic, string(arg))
-	// A peer of 0.2.0 or older lacks this query, so ask for each job separately.
-	if jobs.CodeOf(err) == jobs.CodeNotFound {
-		for _, id := range ids {
-			v, found, err := c.pair.Find(ctx, id)
-			if err != nil {
-				return completed, err
-			}
-			completed[id] = found && v.Rank == jobs.Completed
-		}
-		return completed, nil
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -17,9 +17,6 @@ func (c *canceller) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]j
 	if err := c.pair.Behind(); err != nil { // a failure at the peer, or a later one, would win the merge
 		return nil, err
 	}
-	if !c.peerSupportsRetries() {
-		return nil, jobs.Errorf(jobs.CodeUnavailable, "cannot retry jobs while node %s runs an older release without retries: upgrade it first", c.pair.Peer().Node).Retry(time.Minute)
-	}
 	if c.pair.Paired() {
 		for _, id := range ids {
 			if err := c.fetchInputs(ctx, id); err != nil {
@@ -49,15 +46,6 @@ func (c *canceller) fetchInputs(ctx context.Context, id jobs.ID) error {
 		return jobs.Errorf(jobs.CodeUnavailable, "cannot copy the input of job %s from the other node: %v; try again", id, err).Retry(time.Second)
 	}
 	return err
-}
-
-// peerSupportsRetries reports whether the peer's release supports retries, which 0.1.0 lacks. For an offline peer it
-// reports what was last known, because the peer may return without an upgrade.
-func (c *canceller) peerSupportsRetries() bool {
-	if supports, known := c.pair.KeepsRetries(); known {
-		return supports
-	}
-	return !c.store.Replica.PeerIsOlder()
 }
 
 // RetryError returns why a job was not reopened. It returns nil if the job was reopened earlier, because the client is

@@ -78,25 +78,6 @@ func TestRetry_rejectsJobsThatHaveNotFailed(t *testing.T) {
 	}
 }
 
-// A peer of a release without retries may return without an upgrade, whether or not this node was
-// restarted since.
-func TestRetry_isRefusedWithAnOlderPeer(t *testing.T) {
-	r := newQueueWithJob(t)
-	r.fail()
-	if err := r.store.Replica.NotePeer(t.Context(), true); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := r.Retry(t.Context(), []jobs.ID{r.id}, jobs.AckDefault); jobs.CodeOf(err) != jobs.CodeUnavailable {
-		t.Errorf("Retry() = %v, want %s", err, jobs.CodeUnavailable)
-	}
-	if err := r.store.Replica.NotePeer(t.Context(), false); err != nil {
-		t.Fatal(err)
-	}
-	if o := r.retry(); o.Err != nil {
-		t.Errorf("after its upgrade: %v", o.Err)
-	}
-}
-
 // A retry resumes from the last kept checkpoint, or from v1 if a quarantined worker may have
 // reported that checkpoint.
 func TestRetry_resumesFromATrustedCheckpoint(t *testing.T) {

@@ -107,19 +107,6 @@ func (l *leaser) isDrainingTinyJobs() bool {
 	return isTiny && l.fetcher.isRecent(l.fetcher.bulkGrantAt, bulkPeriod)
 }
 
-// GiveAway transfers waiting jobs to a peer of 0.9.0 or older, which steals them for its idle workers. See sync.Host.
-func (l *leaser) GiveAway(ctx context.Context, to string, limit int) ([]jobs.ID, error) {
-	l.mu.Lock()
-	minIterations := uint64(0)
-	if len(l.workers) > 0 && !l.leasingBlocked {
-		minIterations = stealMinIterations
-		limit = min(limit, (l.table.Waiting()+1)/2)
-	}
-	held := l.table.TakeForTransfer(l.now(), to, limit, minIterations)
-	l.mu.Unlock()
-	return l.transfer(ctx, to, held)
-}
-
 // transfer commits the new home of the jobs that the table holds for it, and returns those that moved.
 func (l *leaser) transfer(ctx context.Context, to string, held []jobs.LeaseRef) ([]jobs.ID, error) {
 	if len(held) == 0 {

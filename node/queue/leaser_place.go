@@ -31,7 +31,7 @@ func (l *leaser) Place(ctx context.Context, j jobs.Job) (Place, error) {
 		return p, err
 	}
 	theirs, err := queryPeer[Place](ctx, l.pair, placeTopic, query)
-	if err != nil { // the peer is slow or runs release 0.9.0; assume that it has leased its first jobs
+	if err != nil { // the peer is slow; assume that it has leased its first jobs
 		peer := l.pair.Peer()
 		j.Home = peer.Node
 		theirs, err = l.placeOnDisk(ctx, j, int(peer.Load.Leased))

@@ -97,10 +97,7 @@ func TestCommits_random(t *testing.T) {
 					c.takesOver(5)
 				},
 				func(r *mathrand.Rand) {
-					c.mu.Lock()
-					clear(c.workers) // short jobs are moved only without workers here
-					c.mu.Unlock()
-					if _, err := c.GiveAway(t.Context(), "b", 1+r.IntN(3)); err != nil {
+					if _, err := giveNext(t.Context(), c.Queue, 1+r.IntN(3)); err != nil {
 						t.Error(err)
 					}
 				},

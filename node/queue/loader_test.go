@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"fmt"
+	"math"
 	"runtime"
 	"slices"
 	"strings"
@@ -12,7 +13,9 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/lease"
 	"workmanager/jobs/store"
+	peersync "workmanager/sync"
 )
 
 // queueWithPeer is a small queue whose peer, b, is played by the test.
@@ -259,35 +262,43 @@ func TestAdopt_loadsTheJobFromDisk(t *testing.T) {
 	}
 }
 
+// giveNext answers a fetch of node b for the next n jobs of each priority, and returns how many have moved.
+func giveNext(ctx context.Context, q *Queue, n int) (int, error) {
+	var f peersync.Fetch
+	for priority := range jobs.MaxPriority + 1 {
+		f.Wants = append(f.Wants, lease.Want{Priority: priority, Before: math.MaxInt64, Jobs: n, Iterations: math.MaxUint64})
+	}
+	moved, _, err := q.GiveWanted(ctx, "b", f)
+	return moved, err
+}
+
 // A page enters the table while one of its jobs is moved to the
 // peer.
 func TestCommits_jobMovedToThePeerIsNotLeased(t *testing.T) {
 	c := newQueueWithPeer(t)
-	jobstest.Enqueue(t, c.Queue, 3, 1)
-	clear(c.workers) // short jobs are moved only without workers here
+	ids := jobstest.Enqueue(t, c.Queue, 3, 1)
 	c.loader.window = newWindow(6, 3)
 	*c.beforeCommit = func() {
 		if err := c.loader.fillWindow(t.Context()); err != nil {
 			t.Error(err)
 		}
 	}
-	moved, err := c.GiveAway(t.Context(), "b", 1)
-	if err != nil || len(moved) != 1 || *c.beforeCommit != nil {
+	moved, err := giveNext(t.Context(), c.Queue, 1)
+	if err != nil || moved == 0 || *c.beforeCommit != nil {
 		t.Fatal(moved, err)
 	}
-	if got := c.leases(moved[0]); got != 0 {
-		t.Errorf("a job of node %s was leased %d times", c.row(moved[0]).Home, got)
+	if home, got := c.row(ids[0]).Home, c.leases(ids[0]); home != "b" || got != 0 {
+		t.Errorf("a job of node %s was leased %d times", home, got)
 	}
 }
 
 // Jobs stay queued here if the disk rejects their move.
-func TestGiveAway_failedCommitKeepsJobsQueued(t *testing.T) {
+func TestGiveWanted_failedCommitKeepsJobsQueued(t *testing.T) {
 	r := newRefusingQueue(t, time.Now)
 	take(t, r.Queue, 1)
 	ids := jobstest.Enqueue(t, r.Queue, 3, 1)
-	clear(r.workers)
 	r.refuse()
-	if moved, err := r.GiveAway(t.Context(), "b", 3); err == nil || len(moved) != 0 {
+	if moved, err := giveNext(t.Context(), r.Queue, 3); err == nil || moved != 0 {
 		t.Fatal(moved, err)
 	}
 	r.accept()

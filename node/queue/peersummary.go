@@ -10,7 +10,7 @@ import (
 	"workmanager/web/api"
 )
 
-// Topics of queries for a summary and for a Place. Releases up to 0.9.0 lack both.
+// Topics of queries for a summary and for a Place.
 const summaryTopic, placeTopic = "hash-summary", "hash-place"
 
 const (

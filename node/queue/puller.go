@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -80,20 +79,11 @@ func (p *puller) beginPull(ctx context.Context, top int, key string) (web.HandOu
 		return p.handOut(ctx, p.pulls.Resume(*referred, key)), nil
 	}
 
-	// A peer of 0.1.0 cannot reserve results. A request with a key then goes to consumeLegacy, in which
-	// each node stores its own list of results for the key.
-	split := key != "" && p.pair.Connected() && !p.pair.Holds()
-	if !split {
-		a, err := p.pulls.Begin(ctx, top, key)
-		if err == nil {
-			return p.handOut(ctx, a), nil
-		}
-		if !errors.Is(err, pull.ErrSplit) {
-			return web.HandOut{}, err
-		}
+	a, err := p.pulls.Begin(ctx, top, key)
+	if err != nil {
+		return web.HandOut{}, err
 	}
-	results, d, err := p.consumeLegacy(ctx, top, key)
-	return web.HandOut{Results: results, Durability: d, Settle: func(bool) {}}, err
+	return p.handOut(ctx, a), nil
 }
 
 func (p *puller) handOut(ctx context.Context, a *pull.Answer) web.HandOut {

@@ -8,10 +8,10 @@ import (
 	"workmanager/jobs/ctxtime"
 	"workmanager/node/commit"
 	"workmanager/node/pull"
+	peersync "workmanager/sync"
 )
 
 const (
-	pullTopic = "pull"
 	// maxPullWait is how long a pull waits for one of the nodes to catch up. It exceeds the time after which a node that
 	// starts without its peer is alone.
 	maxPullWait = 5 * time.Second
@@ -37,12 +37,9 @@ func (p *puller) referPull(ctx context.Context, query pullQuery) (*pull.Referral
 			return nil, nil
 		}
 
-		answer, err := queryPeerWithin[pull.Referral](ctx, p.pair, referralTimeout, pullTopic, query)
+		answer, err := queryPeerWithin[pull.Referral](ctx, p.pair, referralTimeout, peersync.PullTopic, query)
 		if err == nil {
 			return &answer, nil
-		}
-		if jobs.CodeOf(err) == jobs.CodeNotFound { // the peer runs 0.11.0 or older
-			return nil, nil
 		}
 
 		if time.Now().After(deadline) || ctxtime.Sleep(ctx, stepInterval) != nil {

@@ -48,7 +48,7 @@ func queryHandler[In, Out any](serve func(context.Context, In) (Out, error)) pee
 }
 
 // sharedLoad returns the load of a peer that serves fetches and forwarded reports. It returns zero, with nil Heads, if
-// the peer is away, is behind, or runs 0.9.0.
+// the peer is away or behind.
 func sharedLoad(pair *peersync.Engine) peersync.Load {
 	if pair.Paired() {
 		if p := pair.Peer(); p.LoadFresh && p.Load.Heads != nil {

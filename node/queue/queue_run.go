@@ -38,7 +38,7 @@ func (q *Queue) Run(ctx context.Context) error {
 				q.meter.tick(now, q.store.JobTable.CountsOf(q.node).Open > 0, q.leaser.sumWorkers())
 				err = loader.loadLowerPriorities(ctx)
 			}
-			err = errors.Join(q.leaser.step(ctx, now), q.savePeerRelease(ctx), q.leaser.FollowPauses(ctx), err)
+			err = errors.Join(q.leaser.step(ctx, now), q.leaser.FollowPauses(ctx), err)
 			q.steppedAt.Store(now.UnixMicro())
 		}
 
@@ -63,17 +63,4 @@ func (q *Queue) SteppedAt() time.Time {
 func (q *Queue) Stop() {
 	q.closeStopping()
 	q.leaser.fetcher.stop()
-}
-
-// savePeerRelease commits what the peer's release supports.
-func (q *Queue) savePeerRelease(ctx context.Context) error {
-	if version := q.pair.PeerProtocol(); version > 0 && version != q.store.Replica.PeerProtocol() {
-		if err := q.store.Replica.NotePeerProtocol(ctx, version); err != nil {
-			return err
-		}
-	}
-	if supports, known := q.pair.KeepsRetries(); known && supports == q.store.Replica.PeerIsOlder() {
-		return q.store.Replica.NotePeer(ctx, !supports)
-	}
-	return nil
 }

@@ -2,13 +2,10 @@ package queue
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/lease"
-	peersync "workmanager/sync"
 )
 
 // rebalanceInterval is how often this node looks for work among the peer's jobs.
@@ -19,7 +16,6 @@ type rebalancer struct {
 	*deps
 	leases   leaseTaker
 	requests <-chan struct{} // leaser.wantsTakeover
-	stealAt  time.Time       // the earliest time of the next steal
 }
 
 // leaseTaker is what the rebalancer needs of the leaser.
@@ -71,47 +67,9 @@ func (r *rebalancer) rebalance(ctx context.Context, t *takeover) error {
 	switch {
 	case dead != "":
 		return t.fromDead(ctx, dead, cores)
-	case heads == nil && isIdle: // a peer of 0.9.0 or older sends no heads
-		return r.steal(ctx)
 	case heads != nil && *heads != lease.Heads{}:
 		// Let the idle workers fetch the peer's jobs.
 		r.leases.wakeAll()
 	}
 	return nil
-}
-
-// steal asks a peer of 0.9.0 or older, which serves no fetches, for half of its waiting jobs.
-func (r *rebalancer) steal(ctx context.Context) error {
-	p := r.pair.Peer()
-	if p.Session == peersync.SessionDown || !p.LoadFresh || !isWorthStealing(&p.Load) || r.now().Before(r.stealAt) {
-		return nil
-	}
-	r.stealAt = r.now().Add(stepInterval)
-
-	n, err := r.pair.Steal(ctx, int(max(p.Load.Waiting/2, 1)))
-	if errors.Is(err, peersync.ErrNoPeer) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("steal jobs: %w", err)
-	}
-	// The peer had nothing worth stealing, so back off.
-	if n == 0 {
-		r.stealAt = r.now().Add(10 * stepInterval)
-	}
-	return nil
-}
-
-// minBacklogToSteal applies when only a few jobs wait at the peer. An idle node then steals only if the peer's
-// remaining work would take longer than this. With less work the peer soon starts the jobs itself.
-const minBacklogToSteal = 10 * time.Second
-
-// isWorthStealing reports whether an idle node should steal. It should if the peer has more waiting jobs than its
-// workers will start soon, or has a long backlog and no free worker. leaser.Load gives the units of l.
-func isWorthStealing(l *peersync.Load) bool {
-	if l.Waiting > 2*l.Workers {
-		return true
-	}
-	hasLongBacklog := l.Remaining.Float() > float64(l.Rate)*minBacklogToSteal.Seconds()
-	return hasLongBacklog && l.Waiting > 0 && l.FreeLanes == 0
 }

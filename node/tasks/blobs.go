@@ -14,7 +14,6 @@ import (
 // Blobs receives, opens and expires the inputs, attached files and outputs of program jobs. It fetches a
 // blob that only the peer has. It is safe for concurrent use.
 type Blobs struct {
-	peer     *peerView
 	blobs    *store.Blobs
 	leases   *store.Leases
 	replica  *store.Replica
@@ -26,9 +25,8 @@ type Blobs struct {
 	log      *slog.Logger
 }
 
-func newBlobs(cfg *Config, peer *peerView) *Blobs {
+func newBlobs(cfg *Config) *Blobs {
 	return &Blobs{
-		peer:     peer,
 		blobs:    cfg.Store.Blobs,
 		leases:   cfg.Store.Leases,
 		replica:  cfg.Store.Replica,

@@ -65,9 +65,6 @@ func (b *Blobs) Adopt(ctx context.Context, names []string) ([]jobs.Upload, []err
 
 // Keep retains an upload for the sender's later jobs. See web.Tasks.
 func (b *Blobs) Keep(ctx context.Context, u jobs.Upload) error {
-	if err := b.peer.checkRelease(nil); err != nil {
-		return err
-	}
 	return b.blobs.KeepUpload(ctx, jobs.OwnerOf(ctx), u.(*store.Upload))
 }
 

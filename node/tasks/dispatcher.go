@@ -84,18 +84,11 @@ func (d *Dispatcher) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ac
 		jobs.DefaultsOf(settings, batch[i].Action.Kind).Apply(&batch[i])
 	}
 
-	if err := d.peer.checkRelease(batch); err != nil {
-		return nil, err
-	}
 	if err := d.checkPeerSpace(ctx, batch); err != nil {
 		return nil, err
 	}
-	storesHeaders := d.StoresHeaders()
 	ids := make([]jobs.ID, len(batch))
 	for i := range batch {
-		if !storesHeaders {
-			batch[i].Headers = nil
-		}
 		if ids[i] = batch[i].ID; batch[i].TTL > 0 {
 			batch[i].TTL = clampTTL(batch[i].TTL)
 		}
@@ -109,11 +102,6 @@ func (d *Dispatcher) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ac
 	}
 	d.replaceAfterSubmit(ctx, batch, out)
 	return out, err
-}
-
-// StoresHeaders reports whether Submit stores the headers of jobs. See web.Tasks.
-func (d *Dispatcher) StoresHeaders() bool {
-	return !d.pair.Paired() || d.peer.supports(jobs.ProtoHeaders)
 }
 
 // Ready offers a job of the kind and owner to the waiting workers, without blocking. An empty kind stands

@@ -25,7 +25,7 @@ const (
 
 // isPeerAnswerRequired reports whether an order query that times out must be repeated, rather than count as agreement.
 func (d *Dispatcher) isPeerAnswerRequired() bool {
-	return d.pair.IsFeedArriving() && d.pair.PeerProtocol() >= jobs.ProtoOrder
+	return d.pair.IsFeedArriving() && d.pair.HasReceivedHello()
 }
 
 // queryPeerOrder queries the peer on whether jobs may start, and returns a verdict for each.
@@ -42,21 +42,10 @@ func (d *Dispatcher) queryPeerOrder(ctx context.Context, questions []jobs.OrderQ
 }
 
 func (d *Dispatcher) fetchAnswers(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.OrderAnswer, error) {
-	if d.pair.PeerProtocol() >= jobs.ProtoOrder { // a peer of 0.5.0 is asked for permits instead
-		if !d.pair.IsFeedArriving() || !d.pair.Connected() { // a call to a peer that hangs would delay the failover
-			return nil, peersync.ErrNoPeer
-		}
-		return d.pair.AskOrder(ctx, questions)
+	if !d.pair.IsFeedArriving() || !d.pair.Connected() { // a call to a peer that hangs would delay the failover
+		return nil, peersync.ErrNoPeer
 	}
-	permits := make([]jobs.Permit, len(questions))
-	for i, q := range questions {
-		permits[i] = jobs.Permit{ID: q.ID, Use: jobs.ConfirmOrder, Attempt: q.Attempt}
-	}
-	answers := make([]jobs.OrderAnswer, len(questions))
-	for i, admission := range d.pair.Admit(ctx, permits, nil) {
-		answers[i].Admission = admission
-	}
-	return answers, nil
+	return d.pair.AskOrder(ctx, questions)
 }
 
 func (d *Dispatcher) classifyAnswer(ctx context.Context, a *jobs.OrderAnswer) verdict {
@@ -86,11 +75,7 @@ func (d *Dispatcher) justifiesRefusal(ctx context.Context, e jobs.EarlierJob) bo
 
 // ConfirmOrder implements sync.OrderConfirmer.
 func (d *Dispatcher) ConfirmOrder(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.OrderAnswer, error) {
-	permits := make([]jobs.Permit, len(questions))
-	for i, q := range questions {
-		permits[i] = jobs.Permit{ID: q.ID, Attempt: q.Attempt}
-	}
-	admissions, err := d.confirmPermits(ctx, permits)
+	admissions, err := d.admitInOrder(ctx, questions)
 	if err != nil {
 		return nil, err
 	}
@@ -111,8 +96,8 @@ func (d *Dispatcher) ConfirmOrder(ctx context.Context, questions []jobs.OrderQue
 	return answers, nil
 }
 
-// confirmPermits is ConfirmOrder without the reasons, which a peer of 0.5.0 does not ask for.
-func (d *Dispatcher) confirmPermits(ctx context.Context, questions []jobs.Permit) ([]jobs.Admission, error) {
+// admitInOrder is ConfirmOrder without the reasons.
+func (d *Dispatcher) admitInOrder(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.Admission, error) {
 	answers := make([]jobs.Admission, len(questions))
 	if !d.isApplyingPeerChanges() {
 		return answers, nil

@@ -211,7 +211,7 @@ func (d *Dispatcher) PeerLacksRoom(ctx context.Context, size int64) bool {
 func (d *Dispatcher) exchangeIfDue(ctx context.Context) {
 	_, receivedAt := d.peer.lastReport()
 	isDue := d.now().Sub(receivedAt).Abs() >= exchangeInterval
-	if supports, _ := d.pair.KeepsContents(); isDue && supports && d.pair.Connected() {
+	if isDue && d.pair.Connected() {
 		_ = d.exchange(ctx) // the replication session logs an unreachable peer
 	}
 }

@@ -16,9 +16,6 @@ import (
 // Admit implements sync.Dispatcher.
 func (d *Dispatcher) Admit(ctx context.Context, requested, released []jobs.Permit) ([]jobs.Admission, error) {
 	d.limiters.release(released)
-	if len(requested) > 0 && requested[0].Use == jobs.ConfirmOrder { // from a peer of 0.5.0
-		return d.confirmPermits(ctx, requested)
-	}
 	return d.admit(ctx, requested, false)
 }
 

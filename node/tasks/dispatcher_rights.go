@@ -161,7 +161,7 @@ func (d *Dispatcher) isHolderAtPeer(ctx context.Context, ticket string) (bool, e
 	if jobs.CodeOf(err) == jobs.CodeUnavailable && d.pair.MayTakeOver() == "" {
 		return false, err // the worker tries again, or at the peer
 	}
-	if err != nil { // there is no live peer, or it runs 0.11.0 or older
+	if err != nil { // the peer is unreachable, or there is none
 		return false, nil
 	}
 	defer body.Close() //nolint:errcheck // read-only

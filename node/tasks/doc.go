@@ -72,7 +72,6 @@
 // [Runs] tracks the live processes of "workmanager run":
 //
 //	runs.go                        records their heartbeats, shares them with the peer, and cancels runs
-//	oldpeer.go                     keeps them from a peer of 0.2.0 or older
 //
 // [Cron] stores schedules and submits their jobs:
 //

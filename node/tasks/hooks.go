@@ -48,14 +48,6 @@ func (h *Hooks) mayReplace(s store.Successor) bool {
 	return h.dispatcher != nil && h.dispatcher.MayReplace(s)
 }
 
-// PeerProtocol implements store.TicketPeer.
-func (h *Hooks) PeerProtocol() int {
-	if h.dispatcher == nil {
-		return 0
-	}
-	return h.dispatcher.pair.PeerProtocol()
-}
-
 // Skew implements store.TicketPeer.
 func (h *Hooks) Skew() time.Duration {
 	if h.dispatcher == nil {

@@ -62,7 +62,7 @@ func TestCatalog_aloneRefusesAnUnregisteredVersion(t *testing.T) {
 func TestBlobs_aloneHoldsAKeptUpload(t *testing.T) {
 	s, cfg := openStore(t)
 	cfg.Store.Blobs, cfg.Max = s.Blobs, 1<<10
-	blobs := newBlobs(cfg, newPeerView(cfg))
+	blobs := newBlobs(cfg)
 
 	upload, err := blobs.Receive(t.Context(), strings.NewReader("input"))
 	if err != nil {

@@ -17,8 +17,6 @@ const minForwardInterval = 25 * time.Millisecond
 // Runs records the heartbeats in which each process of "workmanager run" reports its progress. It shares
 // them with the peer, so that both nodes can show and cancel a run. It is safe for concurrent use.
 type Runs struct {
-	peer     *peerView
-	exchange func(context.Context) error // renews the peer's report
 	browser  *store.Browser
 	pair     *peersync.Engine
 	onCancel func(context.Context) // may be nil
@@ -28,15 +26,13 @@ type Runs struct {
 	newHeartbeat chan struct{} // signals forwardHeartbeats that there is a heartbeat to send to the peer
 }
 
-func newRuns(cfg *Config, peer *peerView, exchange func(context.Context) error) *Runs {
+func newRuns(cfg *Config) *Runs {
 	// A private node lives inside a command's process, so the runs that held leases before its start may have ended. Those
 	// leases count as abandoned unless their run still sends heartbeats.
 	if cfg.Inbox != "" {
 		cfg.Store.Browser.Heartbeats().AbandonBefore(cfg.Now())
 	}
 	return &Runs{
-		peer:         peer,
-		exchange:     exchange,
 		browser:      cfg.Store.Browser,
 		pair:         cfg.Commit.Pair,
 		onCancel:     cfg.OnCancelRuns,
@@ -86,9 +82,9 @@ func (rs *Runs) CancelRuns(ctx context.Context, f jobs.Filter) {
 	rs.SyncRuns(ctx)
 }
 
-// SyncRuns exchanges heartbeats with the peer, if the peer is connected and supports them.
+// SyncRuns exchanges heartbeats with the peer, if the peer is connected.
 func (rs *Runs) SyncRuns(ctx context.Context) {
-	if !rs.pair.Connected() || !rs.peerSupportsHeartbeats(ctx) {
+	if !rs.pair.Connected() {
 		return
 	}
 	theirs, err := rs.pair.ExchangeRuns(ctx, rs.exportRuns())

@@ -12,10 +12,12 @@ import (
 // backfills the older rows. Blobs are fetched separately.
 
 // Protocol versions. Fields are only ever added, each with a new key and a zero value that
-// preserves the earlier meaning.
+// preserves the earlier meaning. A release raises ProtoMax, so that later ones can recognize it.
 const (
-	ProtoMin = 1
-	ProtoMax = jobs.ProtoInputs
+	ProtoMin = 6 // the highest version of 0.17.0
+	ProtoMax = ProtoInputs
+
+	ProtoInputs = 7 // rows carry medium inputs, which an older peer fetches
 )
 
 // Identity identifies a node in every request and reply.
@@ -93,21 +95,21 @@ type Load struct {
 	ParkedFor time.Duration // age of the oldest parked job
 
 	Storage  Storage
-	IsBehind bool // the node leaves all decisions to the receiver; always false before 0.6.0
+	IsBehind bool // the node leaves all decisions to the receiver
 	IsStale  bool // the node is behind because it could not store the receiver's rows
 	IsFull   bool // the node refuses new jobs for lack of space; always false before 0.17.0
 
-	MinRetention time.Duration // the age from which the node lets ended jobs be deleted early; 0 for never, and up to 0.8.0
+	MinRetention time.Duration // the age from which the node lets ended jobs be deleted early; 0 for never
 	WantedFloor  time.Time     // the floor at which the node's database would fit its disk; zero if it fits
 
-	Heads *lease.Heads // the next hash jobs; nil while the node is behind, and up to 0.9.0
+	Heads *lease.Heads // the next hash jobs; nil while the node is behind
 
-	// The remaining fields are only for the status, and are zero up to 0.8.0.
+	// The remaining fields are only for the status.
 	Unsaved      uint64   // iterations that were done under leases and are not in the rows yet
 	LongestLeft  uint64   // iterations left in the longest job
 	JobRate      uint64   // iterations per second of one job, or 0 if unknown
 	WorkerHashes []uint32 // identify the remote workers that Workers counts; at most maxWorkerHashes are sent
-	IsDiskSlow   bool     // most of the node's recent commits were slow; always false before 0.16.0
+	IsDiskSlow   bool     // most of the node's recent commits were slow
 }
 
 // maxWorkerHashes bounds the size of a heartbeat.
@@ -118,7 +120,7 @@ type Storage uint8
 
 // The states of a node's storage.
 const (
-	StorageUnknown Storage = iota // releases up to 0.4.0 do not report it
+	StorageUnknown Storage = iota // no hello has arrived
 	StorageWorks
 	StorageFails
 )
@@ -162,7 +164,7 @@ const (
 	RefusedTwin      = "twin"       // another node with the same name is running, and is the peer
 	RefusedStranger  = "stranger"   // a third node
 	RefusedProto     = "proto"      // no common version of the protocol
-	RefusedKinds     = "kinds"      // this node has program jobs, which the other node's release does not support
+	RefusedTooOld    = "too_old"    // the peer must be upgraded
 	RefusedRound     = "round"      // a periodic exchange, such as agreeing on a floor or comparing rows, is not possible now
 	RefusedStopping  = "stopping"
 	RefusedMalformed = "malformed"

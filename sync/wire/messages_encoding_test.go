@@ -259,41 +259,6 @@ func TestUnknownFieldsSurvive(t *testing.T) {
 	}
 }
 
-// TestOlderPeerKeepsRungs: a peer of the schema before kept checkpoints accepts
-// a row that has many, and returns the ones that it was sent.
-func TestOlderPeerKeepsRungs(t *testing.T) {
-	r := wireRows()["row_kept"]
-	r.Job.Keep = jobs.MaxKeep
-	for r.Job.Rungs.Len() < jobs.MaxKeep {
-		r.Job.Rungs = r.Job.Rungs.Add(wireValue(byte(r.Job.Rungs.Len())))
-	}
-	if same := ForSchema(r, SchemaRungs); same.Job != r.Job {
-		t.Error("a peer of this release is sent less than all")
-	}
-	sent := ForSchema(r, SchemaRungs-1)
-	var known, ext []byte
-	if _, err := eachField("row", rowNames, AppendRowFields(nil, &sent), func(key uint64, _, raw []byte) error {
-		if key >= rowKeep {
-			ext = append(ext, raw...)
-		} else {
-			known = append(known, raw...)
-		}
-		return nil
-	}); err != nil {
-		t.Fatal(err)
-	}
-	if len(ext) > maxExt {
-		t.Fatalf("%d bytes that the older release does not know, it takes %d", len(ext), maxExt)
-	}
-	back, err := DecodeRow(append(known, ext...))
-	if want := r.Job.Rungs.First(FewRungs); err != nil || back.Job.Rungs != want || back.Job.Keep != r.Job.Keep || back.Job.ResumedFrom != r.Job.ResumedFrom {
-		t.Errorf("came back with %d of %d kept checkpoints, resumed from %d, %v", back.Job.Rungs.Len(), back.Job.Keep, back.Job.ResumedFrom, err)
-	}
-	if m := jobs.Merge(r.Job, back.Job); m != r.Job {
-		t.Errorf("merged with what came back: %d kept checkpoints", m.Rungs.Len())
-	}
-}
-
 func TestFirstOfAFieldCounts(t *testing.T) {
 	r := wireRows()["row_open"]
 	payload := AppendRowFields(nil, &r)

@@ -38,7 +38,7 @@ const (
 	rowOwner // this key and the next two were added in schema 4
 	rowRestarts
 	rowRestarted
-	rowRetries // added in SchemaRetries
+	rowRetries
 )
 
 // restartedBytes is the size of rowRestarted: the position and value of a rolled-back job's
@@ -46,17 +46,8 @@ const (
 // rollbacks therefore sees no checkpoint in the row, and newer releases ignore any that the older release keeps or adds.
 const restartedBytes = 8 + len(jobs.Value{})
 
-// SchemaRungs is the first schema with kept checkpoints. A peer before 0.1.0 stores checkpoints as unknown
-// fields, limited to maxExt bytes, and so is sent only the first FewRungs. Once that peer is upgraded,
-// the nodes' periodic comparison of their rows delivers the rest.
-const (
-	SchemaRungs = 3
-	FewRungs    = 60
-	SchemaOwner = 4 // the first schema in which jobs have owners
-	SchemaHold  = 7 // the first schema that can reserve results for a response; 0.1.0 has schema 6
-	// SchemaRetries is the first in which a failed job can be retried.
-	SchemaRetries = 7
-)
+// FewRungs is how many kept checkpoints the reply to a lookup has, since callers poll for progress.
+const FewRungs = 60
 
 var rowNames = []string{
 	rowID: "id", rowV1: "v1", rowIterations: "iterations", rowOrigin: "origin", rowCreatedAt: "created_at",
@@ -135,14 +126,6 @@ func AppendRowFields(b []byte, r *jobs.Row) []byte {
 	}
 
 	return append(b, r.Ext...)
-}
-
-// ForSchema returns the row in a form that a peer with the given schema can store.
-func ForSchema(r jobs.Row, schema int) jobs.Row {
-	if schema < SchemaRungs {
-		r.Job.Rungs = r.Job.Rungs.First(FewRungs)
-	}
-	return r
 }
 
 // DecodeRow is RowDecoder.Decode for a single row.

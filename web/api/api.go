@@ -17,8 +17,7 @@ const (
 
 	// HeaderHeaders has a job's headers in a request whose body is the job's input. It is form-encoded: a=b&c=d.
 	HeaderHeaders = "Workmanager-Headers"
-	// HeaderHeadersStored answers every batch, and a single job that has headers. It is "true", or "false" if the
-	// node stores jobs without their headers because its peer runs an earlier release. Such a release does not send it.
+	// HeaderHeadersStored answers every batch, and a single job that has headers. It is always "true".
 	HeaderHeadersStored = "Workmanager-Headers-Stored"
 
 	// HeaderFollowUp is "true" in a submit or an upload by a running job, which may then pass the limits a little.
@@ -399,7 +398,7 @@ type Status struct {
 	Alarms        int64       `json:"alarms"` // number of conflicting values for a job, plus the number of ProgramConflicts
 	Cache         CacheStatus `json:"cache"`
 
-	// WriteProblemCode classifies WriteProblem: disk_full, database_full, duplicate_name or storage_fails.
+	// WriteProblemCode classifies WriteProblem: disk_full, database_full, duplicate_name, peer_too_old or storage_fails.
 	// Later releases may add codes. It is empty before 0.16.0.
 	WriteProblemCode string `json:"write_problem_code,omitempty"`
 

@@ -424,15 +424,6 @@ func (s *memStore) Parking() jobs.Parking {
 	return all
 }
 
-func (s *memStore) HasProgramJobs() bool {
-	for _, r := range s.d.rows {
-		if r.job.Kind != "" {
-			return true
-		}
-	}
-	return len(s.d.parked) > 0
-}
-
 // Wants returns requests for the missing blobs. See sync.Contents.
 func (s *memStore) Wants(_ context.Context, limit int) ([]jobs.Want, error) {
 	var out []jobs.Want
@@ -516,13 +507,3 @@ func (s *memStore) abandonParked(p *parkedRow) {
 }
 
 func (p *parkedRow) String() string { return fmt.Sprintf("%+v", p.row.Job) }
-
-// NeededProtocol implements sync.Contents.
-func (s *memStore) NeededProtocol() (needed int) {
-	for _, r := range s.d.rows {
-		if b := r.brief; b != nil {
-			needed = max(needed, jobs.NeededProtocol(r.job.Kind, b.RunAt, b.MaxBackoff, b.Group))
-		}
-	}
-	return needed
-}

@@ -70,7 +70,7 @@ func (s *memStore) MarkPulled(_ context.Context, ids []jobs.ID) (missing []jobs.
 
 func (s *memStore) PullList(_ context.Context, _, key string) (store.KeyList, error) {
 	l, known := s.d.pulls[key]
-	return store.KeyList{IDs: l.ids, Known: known, Whole: known}, s.checkOpen()
+	return store.KeyList{IDs: l.ids, Known: known}, s.checkOpen()
 }
 
 // NotePull records a key's results, and returns the stored list. An existing list is overwritten only if overwrite is set.

@@ -87,8 +87,6 @@ var blobRules = []mutant{
 	{jobs.RuleWholeWithContents, "whole with rows only", 1, 500},
 	{jobs.RuleParkedSince, "a newer version loses the parked position", 1, 500},
 	{jobs.RuleResultsWait, "a results cursor passes a parked result", 1, 500},
-	{jobs.RuleOlderGetsNone, "an older peer gets program jobs", 1, 500},
-	{jobs.RuleOlderIsRefused, "program jobs are left out of an older peer's feed", 1, 500},
 	{jobs.RuleCheckFetched, "fetched bytes are not verified", 1, 500},
 	{jobs.RuleCheckOffered, "a damaged file is served", 1, 500},
 	{jobs.RuleRunTravels, "a renewal is not replicated", 1, 500},

@@ -155,19 +155,12 @@ func (g engineStore) Raise(ctx context.Context, floor time.Time) error {
 type host struct{}
 
 func (host) Load() peersync.Load    { return peersync.Load{} }
-func (host) Arriving() func()       { return func() {} }
 func (host) Arrived([]jobs.Changed) {}
 func (host) Find(context.Context, jobs.ID) (jobs.View, bool, error) {
 	return jobs.View{}, false, errors.ErrUnsupported
 }
 func (host) PullHere(context.Context, peersync.PullCall) (peersync.PullReply, error) {
 	return peersync.PullReply{}, errors.ErrUnsupported
-}
-func (host) ConsumeHere(context.Context, int, string, bool) ([]jobs.Result, error) {
-	return nil, errors.ErrUnsupported
-}
-func (host) GiveAway(context.Context, string, int) ([]jobs.ID, error) {
-	return nil, errors.ErrUnsupported
 }
 
 // ctx is the context for all calls, none of which blocks.

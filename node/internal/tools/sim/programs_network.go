@@ -138,7 +138,7 @@ func (w *programWorld) gossip(n *programNode) {
 	}})
 }
 
-// requestAsOldRelease sends the request of a node downgraded to a release without program jobs.
+// requestAsOldRelease sends the request of a node that is too old.
 func (w *programWorld) requestAsOldRelease(n *programNode) {
 	to := n.peer()
 	if !n.up || !to.up || len(to.shadow) == 0 { // shadow has the rows in effect
@@ -146,7 +146,7 @@ func (w *programWorld) requestAsOldRelease(n *programNode) {
 	}
 	w.stats.Faults[faultOlderPeer]++
 	req := n.eng.Ask()
-	req.ProtoMax = 1
+	req.ProtoMin, req.ProtoMax = 1, wire.ProtoMin-1
 	reply, err := to.eng.Answer(ctx, req)
 	if !isRefusal(err) {
 		w.violate("older", nil, "%v did not reject an older release: %d rows up to %d, error %v", to, len(reply.Rows), reply.End.At, err)
