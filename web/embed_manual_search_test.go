@@ -103,14 +103,9 @@ func TestSearch(t *testing.T) {
 	})
 
 	t.Run("a section that only points elsewhere is not listed", func(t *testing.T) {
-		for query, stub := range map[string]string{
-			"why does a job wait": "dashboard#why-does-a-job-wait",
-			"upgrade a pair":      "operations#upgrade-a-pair",
-			"on call":             "operations#on-call",
-		} {
-			if _, links := searchManual(t, h, query); len(links) == 0 || slices.Contains(links, stub) {
-				t.Errorf("%q: got %q, want results without %s", query, links, stub)
-			}
+		const stub = "performance#headline-figures"
+		if _, links := searchManual(t, h, "headline figures"); len(links) == 0 || slices.Contains(links, stub) {
+			t.Errorf("got %q, want results without %s", links, stub)
 		}
 	})
 

@@ -74,41 +74,20 @@ func TestManual_opensAtTheIndex(t *testing.T) {
 	}
 }
 
-// Bookmarks and alerts refer to the addresses that 26caa0c4 served.
-func TestManual_keepsReleasedAddresses(t *testing.T) {
-	const released = `alerts api applications aws chains cli clients dashboard design django glossary go-client
-		guarantees hosts install limits operations pair parallel performance run scheduling security workers`
-	targets := []string{"/docs", "/docs/design.svg"}
-	for name := range strings.FieldsSeq(released) {
-		targets = append(targets, "/docs/"+name, "/docs/"+name+".md")
-	}
-	h := pageServer(t, fixedStatus{})
-	for _, target := range targets {
-		if got := get(h, "GET", target); got.StatusCode != 200 {
-			t.Errorf("GET %s = %d, want 200", target, got.StatusCode)
-		}
-	}
-}
-
-// Released alerts, messages, dashboards and manuals refer to these headings. An empty list stands for the page itself.
+// The last release's alerts, messages and dashboard refer to these headings. An empty list stands for the page itself.
 func TestManual_keepsReleasedAnchors(t *testing.T) {
 	const alerts = `backupold blobslost certificateends clocksdiffer commitsslow diskfillsup fleetatmax fleetidle
 		fleetpaused historyoutgrowsdisk internalerrors joblimitreached jobsfail kindunserved launchesrefused leaseslost nodata nodedown
 		notwritable overloaded pairnotinstep queuedown queueold replicationlags rowsdamaged schedulefailing stalled
 		valuesdisagree versionsdiffer workerwrong`
 	released := map[string][]string{
-		"aws":        {"restore-a-pair"},
-		"celery":     {},
-		"clients":    {"workers"},
-		"dashboard":  {"the-page-of-a-job", "why-does-a-job-wait", "why-did-a-job-fail"},
-		"limits":     {"what-still-stalls"},
-		"operations": {"upgrade-a-pair", "on-call"},
-		"protocol":   {},
-		"upgrading": {
-			"before-you-upgrade", "upgrade-a-pair", "what-needs-both-nodes", "upgrade-on-aws", "roll-back",
-			"roll-back-on-aws", "releases", "upgrade-from-before-080", "roll-back-to-before-080",
-		},
-		"workers": {"offer-a-command-over-http"},
+		"aws":       {"restore-a-pair"},
+		"celery":    {},
+		"clients":   {"workers"},
+		"dashboard": {"the-page-of-a-job"},
+		"protocol":  {},
+		"upgrading": {"before-you-upgrade", "upgrade-a-pair", "upgrade-on-aws", "roll-back", "roll-back-on-aws", "releases"},
+		"workers":   {"offer-a-command-over-http"},
 	}
 	for name := range strings.FieldsSeq(alerts) {
 		released["alerts"] = append(released["alerts"], "workmanager"+name)

@@ -23,7 +23,7 @@ const (
 var referencePages = []string{"api", "cli", "metrics"}
 
 // pageWeights scale the scores of the pages that readers seek more or less often than others.
-var pageWeights = map[string]float64{"troubleshooting": 1.3, "design": 0.6, "performance": 0.7, "upgrading-old": 0.5, "index": 0.7, "glossary": 0.7}
+var pageWeights = map[string]float64{"troubleshooting": 1.3, "design": 0.6, "performance": 0.7, "index": 0.7, "glossary": 0.7}
 
 type result struct {
 	*section
