@@ -45,13 +45,13 @@ process.exit(0);`,
 	"work.py": `import time, workmanager
 def handle(job):
     with open("started", "ab") as log:
-        log.write(job.data)
+        log.write(job.input)
     time.sleep(0.05)
 workmanager.Client().work("py", handle, concurrency=4)`,
 	"work.mjs": `import { appendFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { Client } from "./workmanager.mjs";
-await new Client().work("js", (job) => { appendFileSync("started", job.data); return setTimeout(50, ""); }, { concurrency: 4 });`,
+await new Client().work("js", (job) => { appendFileSync("started", job.input); return setTimeout(50, ""); }, { concurrency: 4 });`,
 }
 
 // Guarantee: deployment.
@@ -82,7 +82,7 @@ func TestUpgrade_clientsAndWorkersOfTheLastReleaseLoseAndRepeatNoJob(t *testing.
 		inDir := []string{"env", p.nodeVariable(), "sh", "-c", `cd "$0" && exec "$@"`, dir}
 		return harness.Launch(t, strings.Join(argv[:2], " "), append(inDir, argv...)...)
 	}
-	launch(released, "worker", "--kind", "go", "--cores", "2", "--", "tee", "-a", filepath.Join(dir, "started"))
+	launch(released, "worker", "--cores", "2", "--kind", "go=tee -a '"+filepath.Join(dir, "started")+"'")
 	launch("python3", "work.py")
 	launch("node", "work.mjs")
 	submitters := []*harness.Process{launch("sh", "submit.sh", released), launch("python3", "submit.py"), launch("node", "submit.mjs")}

@@ -99,8 +99,8 @@ func TestUpgrade_workersOfTheLastReleaseGetMediumInputs(t *testing.T) {
 	for name, text := range map[string]string{
 		"workmanager.py":  releasedLibrary(t, lastRelease, ".py"),
 		"workmanager.mjs": releasedLibrary(t, lastRelease, ".mjs"),
-		"echo.py":         `import sys, workmanager; workmanager.Client(sys.argv[1]).work("py", lambda job: job.data, concurrency=100)`,
-		"echo.mjs":        `import { Client } from "./workmanager.mjs"; await new Client({ nodes: process.argv[2] }).work("js", (job) => job.data, { concurrency: 100 });`,
+		"echo.py":         `import sys, workmanager; workmanager.Client(sys.argv[1]).work("py", lambda job: job.input, concurrency=100)`,
+		"echo.mjs":        `import { Client } from "./workmanager.mjs"; await new Client({ nodes: process.argv[2] }).work("js", (job) => job.input, { concurrency: 100 });`,
 	} {
 		harness.WriteText(t, filepath.Join(dir, name), text)
 	}
