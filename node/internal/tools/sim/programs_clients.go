@@ -85,6 +85,9 @@ func (w *programWorld) submit(n *programNode) {
 	w.stats.Enqueued++
 	n.write(j, false, func() (jobs.Outcome, error) {
 		out, err := n.rows.Submit(ctx, []jobs.Order{o})
+		if jobs.CodeOf(err) == jobs.CodeConflict { // SQLite's store refuses the key of a purged job
+			return jobs.Outcome{Err: err}, nil
+		}
 		if err != nil {
 			return jobs.Outcome{}, err
 		}
