@@ -27,50 +27,40 @@ func TestClient_Submit_sendsInputRaw(t *testing.T) {
 	t.Parallel()
 	input := strings.Repeat("\x00\xff\n", 200_000)
 	needs := client.Needs{Cores: 2, Memory: 1 << 20, Timeout: 1500 * time.Millisecond, Arch: "arm64"}
-	for _, isOldNode := range []bool{false, true} {
-		k := newTasks(t)
-		h := validated(t, (&fake{tasks: k, job: k.view}).server(t))
-		var received, refused atomic.Int64
-		s := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if isOldNode && r.URL.Path == "/v1/jobs/raw" {
-				refused.Add(1)
-				w.WriteHeader(http.StatusMethodNotAllowed)
-				return
-			}
-			counted := r.Clone(r.Context())
-			counted.Body = countedBody{r.Body, &received}
-			h.ServeHTTP(w, counted)
-		}))
-		c := &client.Client{URLs: []string{s.URL}}
-		defer c.Close()
-		file, err := c.Upload(t.Context(), client.Bytes([]byte("model")))
+	k := newTasks(t)
+	h := validated(t, (&fake{tasks: k, job: k.view}).server(t))
+	var received atomic.Int64
+	s := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		counted := r.Clone(r.Context())
+		counted.Body = countedBody{r.Body, &received}
+		h.ServeHTTP(w, counted)
+	}))
+	c := &client.Client{URLs: []string{s.URL}}
+	defer c.Close()
+	file, err := c.Upload(t.Context(), client.Bytes([]byte("model")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, task := range []client.Task{
+		{Args: []string{"-x"}},
+		{Args: []string{strings.Repeat("long\n", 2000), "\xff"}},
+		{Env: map[string]string{"A": "1\n"}, Program: "p", Files: []client.TaskFile{{Path: "m", Sum: file.Sum}}},
+	} {
+		task.Kind, task.Needs, task.Input = "k", needs, client.Bytes([]byte(input))
+		received.Store(0)
+		v, err := c.Submit(t.Context(), task)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i, task := range []client.Task{
-			{Args: []string{"-x"}},
-			{Args: []string{strings.Repeat("long\n", 2000), "\xff"}},
-			{Env: map[string]string{"A": "1\n"}, Program: "p", Files: []client.TaskFile{{Path: "m", Sum: file.Sum}}},
-		} {
-			task.Kind, task.Needs, task.Input = "k", needs, client.Bytes([]byte(input))
-			received.Store(0)
-			v, err := c.Submit(t.Context(), task)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got := k.find(t, v.ID.String())
-			gotInput := k.input(t, v.ID.String())
-			encoded := k.action(t, v.ID)
-			action, err := jobs.DecodeAction(encoded)
-			if err != nil || gotInput != input || got.Needs != needs || len(action.Args) != len(task.Args) || len(action.Files) != len(task.Files) || action.Env["A"] != task.Env["A"] {
-				t.Errorf("old node %v, job %d: stored %.200s with %+v and %d bytes (%v)", isOldNode, i, encoded, got.Needs, len(gotInput), err)
-			}
-			if isRaw := received.Load() < int64(len(input))*11/10; isRaw == isOldNode {
-				t.Errorf("old node %v, job %d: %d bytes were sent for %d", isOldNode, i, received.Load(), len(input))
-			}
+		got := k.find(t, v.ID.String())
+		gotInput := k.input(t, v.ID.String())
+		encoded := k.action(t, v.ID)
+		action, err := jobs.DecodeAction(encoded)
+		if err != nil || gotInput != input || got.Needs != needs || len(action.Args) != len(task.Args) || len(action.Files) != len(task.Files) || action.Env["A"] != task.Env["A"] {
+			t.Errorf("job %d: stored %.200s with %+v and %d bytes (%v)", i, encoded, got.Needs, len(gotInput), err)
 		}
-		if refused.Load() > 1 {
-			t.Errorf("the missing route was tried %d times", refused.Load())
+		if received.Load() > int64(len(input))*11/10 {
+			t.Errorf("job %d: %d bytes were sent for %d", i, received.Load(), len(input))
 		}
 	}
 }

@@ -8,19 +8,6 @@ import (
 	"testing"
 )
 
-func TestDryRun_earlierReleasePromisesNoChange(t *testing.T) {
-	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		io.WriteString(w, `{"do":"retry","jobs":7,"ended":true}`)
-	}))
-	defer node.Close()
-	code, stdout, stderr := runLine(t, "job retry --state queued --dry-run -o table --node "+node.URL)
-	const want = "7 jobs match; the node runs an earlier release and cannot tell how many would be queued again\n"
-	if code != 0 || stdout != want {
-		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
-	}
-}
-
 func TestErrorFilter_emptyResultPointsToRetryingJobs(t *testing.T) {
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -35,13 +35,12 @@ func TestVerifySegments(t *testing.T) {
 		return l
 	}
 	for name, c := range map[string]struct {
-		list []api.Checkpoint // nil: no such route
+		list []api.Checkpoint
 		args string
 		exit int
 		want string
 	}{
 		"all right":            {good, "", term.ExitDone, "3 segments"},
-		"an older node":        {nil, "", term.ExitDone, "ok: the value is correct"},
 		"one wrong":            {ladder(func(l []api.Checkpoint) { l[1].Value = at(1000) }), "", term.ExitMismatch, "segment 1 of 3, iterations 1 to 1001"},
 		"a place wrong":        {ladder(func(l []api.Checkpoint) { l[2].Done = 2002 }), "", term.ExitMismatch, "segment 2 of 3, iterations 1001 to 2002"},
 		"sample, every one":    {ladder(func(l []api.Checkpoint) { l[2].Value = at(2000) }), "--sample 3", term.ExitMismatch, "segment 2 of 3"},
@@ -56,7 +55,7 @@ func TestVerifySegments(t *testing.T) {
 			case r.URL.Path == "/v1/jobs/"+id:
 				now := time.Now()
 				out = api.Job{ID: id, State: "completed", Iterations: 3001, Done: 3001, Value: at(3001), CreatedAt: now, FinishedAt: &now, Node: "a"}
-			case r.URL.Path == "/v1/jobs/"+id+"/checkpoints" && c.list != nil:
+			case r.URL.Path == "/v1/jobs/"+id+"/checkpoints":
 				out = api.Checkpoints{Checkpoints: c.list}
 			default:
 				w.Header().Set("Content-Type", api.MediaProblem)

@@ -165,7 +165,7 @@ func (q *fakeQueue) Result(ctx context.Context, id jobs.ID) (shared.Status, erro
 }
 
 func (q *fakeQueue) Ended(context.Context, api.EndedQuery) (client.EndedPage, error) {
-	return client.EndedPage{}, client.ErrOldNode
+	return client.EndedPage{}, jobs.Errorf(jobs.CodeUnavailable, "the fake lists no ended jobs")
 }
 
 func (q *fakeQueue) UploadLog(context.Context, api.LogUpload) (api.LogReceipt, error) {

@@ -95,7 +95,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		}
 		log(level, "job completed", "took", result.Duration.Round(time.Millisecond), "bytes", result.Output.Size())
 	case isRefused && jobs.CodeOf(err) == jobs.CodeTooLarge:
-		// A proxy or an older node rejects oversized output without failing the job, so report the failure here.
+		// A proxy rejects oversized output without failing the job, so report the failure here.
 		err = client.Final(jobs.OutputTooLarge(err))
 		log(slog.LevelWarn, "job failed", "err", err)
 		return workloop.Send(ctx, func() error { return job.Lease.Fail(ctx, err) })

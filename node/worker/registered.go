@@ -25,8 +25,6 @@ const (
 	drainTime = 90 * time.Second
 	// processesPerCore bounds the processes and threads of a program.
 	processesPerCore = 256
-	// oldNodeRetryDelay is the delay after a request to a node without the registered programs API.
-	oldNodeRetryDelay = 15 * time.Second
 )
 
 // Registered runs registered programs (stored at the node by an operator) on a worker that also computes

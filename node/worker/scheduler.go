@@ -61,7 +61,6 @@ type scheduler struct {
 	generation int // increases when a job has waited too long for a slot
 
 	requests, requested int  // lease requests in flight, and the total of jobs that they ask for
-	isUnbatched         bool // the node leases one job per request
 	hasBacklog          bool // the last request got all the jobs that it asked for
 	jobCores            int  // cores needed by the latest job
 
@@ -146,7 +145,7 @@ func (s *scheduler) allowedCores() int {
 
 // prefetchCount returns how many jobs to lease beyond the free cores. s.mu is held.
 func (s *scheduler) prefetchCount() int {
-	if !s.hasBacklog || s.isUnbatched || s.size == 0 {
+	if !s.hasBacklog || s.size == 0 {
 		return 0
 	}
 
@@ -164,9 +163,6 @@ func (s *scheduler) nextRequest() request {
 	size := min(s.size, s.allowedCores())
 	ahead, free := s.prefetchCount(), (size-s.cores+s.jobCores-1)/s.jobCores
 	maxRequests := min(s.targets(), s.resources.Cores) // one slot keeps the order, which concurrent responses could swap
-	if s.isUnbatched {
-		maxRequests = s.resources.Cores
-	}
 
 	// The second argument of min bounds the jobs that are leased and not yet reported: one for each core, one batch of
 	// prefetched jobs, and two batches of finished jobs whose reports are unsent. "ahead" is the size of a batch.
@@ -218,7 +214,7 @@ func (s *scheduler) endRequest(r request, leased []*client.Taken) []*reservation
 		if s.resources.Memory > 0 {
 			t.memory = min(t.memory, s.resources.Memory)
 		}
-		reservations[i], s.jobCores, s.isUnbatched = t, t.cores, !job.IsBatched
+		reservations[i], s.jobCores = t, t.cores
 	}
 
 	s.queue = append(s.queue, reservations...)

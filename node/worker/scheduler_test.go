@@ -41,7 +41,7 @@ func (s *testScheduler) lease(needs ...client.Needs) []*reservation {
 	}
 	var leased []*client.Taken
 	for _, n := range needs {
-		leased = append(leased, &client.Taken{Leased: client.Leased{Needs: n}, IsBatched: true})
+		leased = append(leased, &client.Taken{Leased: client.Leased{Needs: n}})
 	}
 	return s.endRequest(r, leased)
 }
@@ -89,11 +89,10 @@ func TestScheduler_leasesAheadOnlyForABacklogOfShortJobs(t *testing.T) {
 		then func(*testScheduler)
 		want request
 	}{
-		"short jobs":    {func(*testScheduler) {}, request{jobs: 2 + 100, isPrefetch: true}},
-		"longer jobs":   {func(s *testScheduler) { s.warmUp(prefetchTime * 9 / 10) }, request{jobs: 2 + 2, isPrefetch: true}},
-		"long jobs":     {func(s *testScheduler) { s.finish(2*prefetchTime, s.lease()...) }, request{jobs: 2}},
-		"no backlog":    {func(s *testScheduler) { s.finish(time.Millisecond, s.lease(client.Needs{})...) }, request{jobs: 2}},
-		"an older node": {func(s *testScheduler) { s.isUnbatched = true }, request{jobs: 1}},
+		"short jobs":  {func(*testScheduler) {}, request{jobs: 2 + 100, isPrefetch: true}},
+		"longer jobs": {func(s *testScheduler) { s.warmUp(prefetchTime * 9 / 10) }, request{jobs: 2 + 2, isPrefetch: true}},
+		"long jobs":   {func(s *testScheduler) { s.finish(2*prefetchTime, s.lease()...) }, request{jobs: 2}},
+		"no backlog":  {func(s *testScheduler) { s.finish(time.Millisecond, s.lease(client.Needs{})...) }, request{jobs: 2}},
 		"a pause": {func(s *testScheduler) {
 			time.Sleep(2 * streakTimeout)
 			s.finish(time.Millisecond, s.lease(client.Needs{})...)
@@ -161,7 +160,7 @@ func TestScheduler_noJobOvertakesAReleasedOne(t *testing.T) {
 			}
 			s.markReported(overdue)
 			s.finish(time.Second, all[long])
-			late := s.endRequest(inFlight, []*client.Taken{{IsBatched: true}})[0]
+			late := s.endRequest(inFlight, []*client.Taken{{}})[0]
 			s.streak, s.hasBacklog = maxPrefetch, true // as after short jobs that preceded the released ones
 			for _, job := range []*reservation{waiting, late} {
 				if _, err := s.acquire(ctx, ctx, job); err != errNoSlot {

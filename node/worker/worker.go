@@ -272,13 +272,9 @@ func (w *programWorker) handleError(leasing context.Context, kind string, start 
 	}
 
 	w.activity.recordRequest(err)
-	code := workloop.NodeCode(err)
-	isOldNode := code == jobs.CodeNoRoute || code == jobs.CodeMethod
 	switch {
 	case err == nil || leasing.Err() != nil:
-	case w.isRegistered && isOldNode:
-		_ = ctxtime.Sleep(leasing, oldNodeRetryDelay)
-	case w.stop != nil && code == jobs.CodeForbidden:
+	case w.stop != nil && workloop.NodeCode(err) == jobs.CodeForbidden:
 		w.stop(err)
 	case workloop.IsOutage(err), client.IsTemporary(err):
 		w.nodes.Record(w.log, start, err)

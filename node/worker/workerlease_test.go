@@ -26,10 +26,10 @@ import (
 	"workmanager/web/client"
 )
 
-// requestCounter is a transport that counts requests by route, and can make the node look like an earlier release.
+// requestCounter is a transport that counts requests by route.
 type requestCounter struct {
 	http.RoundTripper
-	isOldNode bool
+	refusesLists bool // the node refuses a lease request for several kinds
 
 	mu     sync.Mutex // guards counts
 	counts map[string]int
@@ -41,16 +41,15 @@ func (c *requestCounter) RoundTrip(r *http.Request) (*http.Response, error) {
 	c.mu.Lock()
 	c.counts[r.Method+" "+ticketInPath.ReplaceAllString(r.URL.Path, "LEASE")]++
 	c.mu.Unlock()
-	if c.isOldNode {
+	if c.refusesLists {
 		r = r.Clone(r.Context())
-		r.URL.RawQuery = strings.Replace(r.URL.RawQuery, "jobs=", "unknown=", 1)
-		r.URL.Path = strings.NewReplacer("/v1/renewals", "/unknown", "/input", "/unknown", ",", "!").Replace(r.URL.Path)
+		r.URL.Path = strings.ReplaceAll(r.URL.Path, ",", "!")
 	}
 	return c.RoundTripper.RoundTrip(r)
 }
 
 // countRequests returns another client of c's node, and its counts, which may be read while the client is idle.
-func countRequests(t *testing.T, c *client.Client, isOldNode bool) (*client.Client, map[string]int) {
+func countRequests(t *testing.T, c *client.Client, refusesLists bool) (*client.Client, map[string]int) {
 	ca, err := os.ReadFile(c.CAFile)
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +58,7 @@ func countRequests(t *testing.T, c *client.Client, isOldNode bool) (*client.Clie
 	roots.AppendCertsFromPEM(ca)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	t.Cleanup(transport.CloseIdleConnections)
-	counter := &requestCounter{RoundTripper: transport, isOldNode: isOldNode, counts: map[string]int{}}
+	counter := &requestCounter{RoundTripper: transport, refusesLists: refusesLists, counts: map[string]int{}}
 	return &client.Client{URLs: c.URLs, Token: c.Token, HTTP: &http.Client{Transport: counter}}, counter.counts
 }
 
@@ -99,46 +98,44 @@ func TestWorker_leasesAndReportsInBatches(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	const n = 60
-	for _, isOldNode := range []bool{false, true} {
-		c := startNode(t)
-		ids := submitAll(t, c, n, func(i int) client.Task {
-			task := shell("read n; echo out $n; echo err $n >&2")
-			task.Input = client.Bytes(fmt.Appendln(nil, i))
-			return task
-		})
-		counted, counts := countRequests(t, c, isOldNode)
-		w := startEagerWorker(t, counted)
-		for i, id := range ids {
-			v, got := awaitJob(t, c, id, hasEnded), new(bytes.Buffer)
-			if c.Output(t.Context(), id, got) != nil || c.Stderr(t.Context(), id, got) != nil || got.String() != fmt.Sprintf("out %d\nerr %[1]d\n", i) || v.Task.Attempt != 1 {
-				t.Errorf("old node %v, job %d: got %q in attempt %d", isOldNode, i, got, v.Task.Attempt)
-			}
+	c := startNode(t)
+	ids := submitAll(t, c, n, func(i int) client.Task {
+		task := shell("read n; echo out $n; echo err $n >&2")
+		task.Input = client.Bytes(fmt.Appendln(nil, i))
+		return task
+	})
+	counted, counts := countRequests(t, c, false)
+	w := startEagerWorker(t, counted)
+	for i, id := range ids {
+		v, got := awaitJob(t, c, id, hasEnded), new(bytes.Buffer)
+		if c.Output(t.Context(), id, got) != nil || c.Stderr(t.Context(), id, got) != nil || got.String() != fmt.Sprintf("out %d\nerr %[1]d\n", i) || v.Task.Attempt != 1 {
+			t.Errorf("job %d: got %q in attempt %d", i, got, v.Task.Attempt)
 		}
-		w.stop()
-		if leases := counts["POST /v1/work"]; counts["PUT LEASE"]+counts["PUT LEASE/stderr"]+counts["GET LEASE/input"] > 0 ||
-			isOldNode && counts["GET LEASE"] != n || !isOldNode && (counts["GET LEASE"] > 0 || leases >= n) {
-			t.Errorf("old node %v: %d jobs took the requests %v", isOldNode, n, counts)
-		}
+	}
+	w.stop()
+	if leases := counts["POST /v1/work"]; counts["PUT LEASE"]+counts["PUT LEASE/stderr"]+counts["GET LEASE/input"] > 0 ||
+		counts["GET LEASE"] > 0 || leases >= n {
+		t.Errorf("%d jobs took the requests %v", n, counts)
 	}
 }
 
 func TestWorker_listsFixedCommandsOrFallsBack(t *testing.T) {
 	t.Parallel()
-	for _, isOldNode := range []bool{false, true} {
+	for _, refusesLists := range []bool{false, true} {
 		c := startNode(t)
-		counted, counts := countRequests(t, c, isOldNode)
+		counted, counts := countRequests(t, c, refusesLists)
 		w := startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
 			return Work(ctx, cfg, counted, []Kind{{"a", "echo A"}, {Name: "echo"}, {"b", "echo B"}})
 		})
 		for kind, want := range map[string]string{"a": "A\n", "b": "B\n", "echo": "\n"} {
 			if out, _, reason := runTask(t, c, client.Task{Kind: kind}); out != want {
-				t.Errorf("old node %v, kind %s: got %q, %q", isOldNode, kind, out, reason)
+				t.Errorf("lists refused %v, kind %s: got %q, %q", refusesLists, kind, out, reason)
 			}
 		}
 		w.stop()
 		hasFallenBack := counts["POST /v1/work/a"] > 0
-		if hasFallenBack != isOldNode || counts["POST /v1/work/a,b"] == 0 || counts["POST /v1/work/echo"] > 0 {
-			t.Errorf("old node %v: the requests were %v", isOldNode, counts)
+		if hasFallenBack != refusesLists || counts["POST /v1/work/a,b"] == 0 || counts["POST /v1/work/echo"] > 0 {
+			t.Errorf("lists refused %v: the requests were %v", refusesLists, counts)
 		}
 	}
 }
@@ -196,40 +193,36 @@ func TestWorker_releasesItsQueueWhenStopped(t *testing.T) {
 }
 
 func TestRenewer_sendsOneRequestAndFindsTheLostLease(t *testing.T) {
-	for isOldNode, want := range map[bool]map[string]int{
-		false: {"POST /v1/renewals": 1, "POST LEASE": 1},
-		true:  {"POST /v1/renewals": 1, "POST LEASE": 5},
-	} {
-		c := startNode(t)
-		ids := submitAll(t, c, 5, func(int) client.Task { return client.Task{Kind: "k"} })
-		counted, counts := countRequests(t, c, isOldNode)
-		var leases []*client.Lease
-		for len(leases) < len(ids) {
-			taken, err := counted.TakeBatch(t.Context(), "k", client.WorkOptions{Lease: time.Hour}, len(ids))
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, job := range taken {
-				leases = append(leases, job.Lease)
-			}
-		}
-		if _, err := c.Cancel(t.Context(), ids[2], false, jobs.AckDefault); err != nil {
+	want := map[string]int{"POST /v1/renewals": 1, "POST LEASE": 1}
+	c := startNode(t)
+	ids := submitAll(t, c, 5, func(int) client.Task { return client.Task{Kind: "k"} })
+	counted, counts := countRequests(t, c, false)
+	var leases []*client.Lease
+	for len(leases) < len(ids) {
+		taken, err := counted.TakeBatch(t.Context(), "k", client.WorkOptions{Lease: time.Hour}, len(ids))
+		if err != nil {
 			t.Fatal(err)
 		}
-		clear(counts)
-		lost := make(chan *client.Lease, len(leases))
-		counted.Renew(t.Context(), leases, func(l *client.Lease) { lost <- l })
-		if len(lost) != 1 || <-lost != leases[2] || !maps.Equal(counts, want) {
-			t.Errorf("old node %v: the wrong leases are lost, or the requests %v are not %v", isOldNode, counts, want)
+		for _, job := range taken {
+			leases = append(leases, job.Lease)
 		}
-
-		ctx, stop := context.WithCancel(t.Context())
-		var r renewer
-		var running sync.WaitGroup
-		running.Go(func() { r.run(ctx, counted, time.Millisecond) })
-		r.keep(ctx, leases[2], stop) // returns when the lease is found to be lost
-		running.Wait()
 	}
+	if _, err := c.Cancel(t.Context(), ids[2], false, jobs.AckDefault); err != nil {
+		t.Fatal(err)
+	}
+	clear(counts)
+	lost := make(chan *client.Lease, len(leases))
+	counted.Renew(t.Context(), leases, func(l *client.Lease) { lost <- l })
+	if len(lost) != 1 || <-lost != leases[2] || !maps.Equal(counts, want) {
+		t.Errorf("the wrong leases are lost, or the requests %v are not %v", counts, want)
+	}
+
+	ctx, stop := context.WithCancel(t.Context())
+	var r renewer
+	var running sync.WaitGroup
+	running.Go(func() { r.run(ctx, counted, time.Millisecond) })
+	r.keep(ctx, leases[2], stop) // returns when the lease is found to be lost
+	running.Wait()
 }
 
 func TestWorker_writesALargeInputOnce(t *testing.T) {
@@ -237,20 +230,17 @@ func TestWorker_writesALargeInputOnce(t *testing.T) {
 		t.Skip("unsupported: needs /proc")
 	}
 	const size = 3 << 20
-	for _, isOldNode := range []bool{false, true} {
-		c := startNode(t)
-		if _, err := c.Submit(t.Context(), client.Task{Kind: "wc", Args: []string{"-c"}, Key: "k", Input: client.Bytes(make([]byte, size))}); err != nil {
-			t.Fatal(err)
-		}
-		counted, _ := countRequests(t, c, isOldNode)
-		before := bytesWritten(t)
-		w := startEagerWorker(t, counted)
-		out, _, reason := runTask(t, c, client.Task{Kind: "wc", Args: []string{"-c"}, Key: "k2"}) // after the first job
-		w.stop()
-		// The node, in the same process, writes the input to its socket.
-		if written := bytesWritten(t) - before; out != "0\n" || written < 2*size || written >= 3*size {
-			t.Errorf("old node %v: %d bytes were written for an input of %d (%q, %q)", isOldNode, written, size, out, reason)
-		}
+	c := startNode(t)
+	if _, err := c.Submit(t.Context(), client.Task{Kind: "wc", Args: []string{"-c"}, Key: "k", Input: client.Bytes(make([]byte, size))}); err != nil {
+		t.Fatal(err)
+	}
+	before := bytesWritten(t)
+	w := startEagerWorker(t, c)
+	out, _, reason := runTask(t, c, client.Task{Kind: "wc", Args: []string{"-c"}, Key: "k2"}) // after the first job
+	w.stop()
+	// The node, in the same process, writes the input to its socket.
+	if written := bytesWritten(t) - before; out != "0\n" || written < 2*size || written >= 3*size {
+		t.Errorf("%d bytes were written for an input of %d (%q, %q)", written, size, out, reason)
 	}
 }
 

@@ -190,9 +190,6 @@ func (b *batchCall) readOutcomes(ctx context.Context, resp *http.Response, sent 
 		if e := l.Error; e != nil && (jobs.Code(e.Code) == jobs.CodeStopping || jobs.Code(e.Code) == jobs.CodeUnavailable) {
 			return retryAnyRound, fromProblem(*e) // not the job's fault
 		}
-		if e := l.Error; e != nil && refusesHeaders(fromProblem(*e)) && b.w.omitHeaders() {
-			return retrySameNode, nil // resend this line and the rest, so that groups keep their order
-		}
 
 		s, err := toSubmitted(l)
 		if err != nil {
@@ -214,7 +211,7 @@ func (b *batchCall) readOutcomes(ctx context.Context, resp *http.Response, sent 
 
 func toSubmitted(l api.BatchLine) (Submitted, error) {
 	if l.Error != nil {
-		return Submitted{Err: explainUnknownOption(fromProblem(*l.Error))}, nil
+		return Submitted{Err: fromProblem(*l.Error)}, nil
 	}
 	id, err := jobs.ParseID(l.ID)
 	if err != nil {
@@ -239,8 +236,6 @@ type window struct {
 	reader *windowReader
 
 	refused wire.RefusedGroups // groups with a refused job; a node does not keep them between requests
-
-	omitsHeaders bool // a node has refused a job's headers, so lines are sent without them
 }
 
 type windowLine struct {
@@ -353,19 +348,6 @@ func (w *window) put(line windowLine) bool {
 	return true
 }
 
-// omitHeaders makes later requests send all lines without headers. It returns false if they do so already.
-func (w *window) omitHeaders() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.omitsHeaders {
-		return false
-	}
-	w.omitsHeaders = true
-	w.reader.closed = true // a line without headers must not overtake the refused one
-	w.changed.Broadcast()
-	return true
-}
-
 // acknowledge removes and returns the oldest line, and fills in its outcome s. It returns false if the line has not been
 // sent.
 func (w *window) acknowledge(s *Submitted) (windowLine, bool) {
@@ -393,11 +375,8 @@ func (w *window) acknowledge(s *Submitted) (windowLine, bool) {
 
 // textOf returns what to send for a line. w.mu is held.
 func (w *window) textOf(line windowLine) []byte {
-	switch {
-	case w.refused.Check(line.group) != nil:
+	if w.refused.Check(line.group) != nil {
 		return placeholderLine
-	case line.hasHeaders && w.omitsHeaders:
-		return withoutHeaders(line.text)
 	}
 	return line.text
 }

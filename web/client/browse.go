@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -39,7 +40,7 @@ func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, er
 	case err != nil:
 		return jobs.List{}, totals, err
 	case s.Sort != "" && out.Sort == "":
-		return jobs.List{}, totals, ErrCannotSort
+		return jobs.List{}, totals, fmt.Errorf("sort jobs: %w", ErrOldNode)
 	case out.Totals != nil:
 		totals = jobs.Totals(*out.Totals)
 	case s.After == "":
@@ -59,13 +60,9 @@ func (c *Client) FindByShortID(ctx context.Context, digits string) (jobs.List, e
 }
 
 // FindNewestByShortID is like FindByShortID, but stops at the newest match, and so finds a recent job in a store of any
-// size. A node of 0.9.0 still returns every match.
+// size.
 func (c *Client) FindNewestByShortID(ctx context.Context, digits string) (jobs.List, error) {
-	l, err := c.findByShortID(ctx, digits, url.Values{"first": {"true"}})
-	if jobs.CodeOf(err) == jobs.CodeInvalid {
-		return c.FindByShortID(ctx, digits)
-	}
-	return l, err
+	return c.findByShortID(ctx, digits, url.Values{"first": {"true"}})
 }
 
 func (c *Client) findByShortID(ctx context.Context, digits string, query url.Values) (jobs.List, error) {
@@ -76,7 +73,7 @@ func (c *Client) findByShortID(ctx context.Context, digits string, query url.Val
 		return jobs.List{}, err
 	}
 	if slices.ContainsFunc(out.Jobs, func(j api.Job) bool { return !strings.HasSuffix(j.ID, digits) }) {
-		return jobs.List{}, oldFilterError("short ID")
+		return jobs.List{}, fmt.Errorf("filter by short ID: %w", ErrOldNode)
 	}
 	return toList(out)
 }
@@ -107,9 +104,6 @@ func (c *Client) Failures(ctx context.Context, f api.JobFilter, limit int) (api.
 		return api.FailureList{}, jobs.Errorf(jobs.CodeInvalid, "%s jobs have no error; give the state failed or retrying", state)
 	}
 	l, err := fetchNewRouteJSON[api.FailureList](ctx, c, filterRequest("/v1/failures", f, "", limit))
-	if refusesSince(err) {
-		return api.FailureList{}, oldFilterError("time when it groups by error")
-	}
 	if err := confirmFilter(&f, l.Filters, err); err != nil {
 		return api.FailureList{}, err
 	}

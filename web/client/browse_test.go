@@ -12,7 +12,7 @@ import (
 	"workmanager/web/api"
 )
 
-// An earlier release ignores the group. In a pair it may serve any page, because a cursor names its node.
+// A node up to 0.6.0 ignores the group. Each page is checked, because a cursor names its node.
 func TestFind_failsUnlessTheNodeConfirmsNewFilters(t *testing.T) {
 	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -21,7 +21,7 @@ func TestFind_failsUnlessTheNodeConfirmsNewFilters(t *testing.T) {
 	defer old.Close()
 	c := &Client{URLs: []string{old.URL}}
 	defer c.Close()
-	for want, f := range map[string]api.JobFilter{"by group;": {Group: "acct-7"}, "by the state retrying;": {State: "retrying"}} {
+	for want, f := range map[string]api.JobFilter{"by group:": {Group: "acct-7"}, "by the state retrying:": {State: "retrying"}} {
 		_, _, firstPage := c.Find(t.Context(), Search{JobFilter: f})
 		_, _, laterPage := c.Find(t.Context(), Search{JobFilter: f, After: "c.b"})
 		_, failures := c.Failures(t.Context(), f, 0)
@@ -53,21 +53,5 @@ func TestRunsAndKinds_refuseGroupAndState(t *testing.T) {
 	}
 	if _, err := c.Runs(t.Context(), api.JobFilter{Kind: "mail"}, 0); err != nil {
 		t.Errorf("with a kind: %v", err)
-	}
-}
-
-func TestFailures_sinceAtAnEarlierReleaseIsErrOldNode(t *testing.T) {
-	for problem, isOld := range map[string]bool{"value_error.extra": true, "value_error.datetime": false} {
-		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Content-Type", "application/problem+json")
-			w.WriteHeader(http.StatusUnprocessableEntity)
-			_, _ = io.WriteString(w, `{"code":"invalid","errors":[{"loc":["query","since"],"msg":"no","type":"`+problem+`"}]}`)
-		}))
-		defer node.Close()
-		c := &Client{URLs: []string{node.URL}}
-		defer c.Close()
-		if _, err := c.Failures(t.Context(), api.JobFilter{Since: "2h"}, 0); err == nil || errors.Is(err, ErrOldNode) != isOld {
-			t.Errorf("%s: %v, want ErrOldNode: %t", problem, err, isOld)
-		}
 	}
 }

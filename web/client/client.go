@@ -80,7 +80,6 @@ type Client struct {
 	lastGoodNode atomic.Pointer[url.URL]   // the node that responded last, or its peer if it was stale
 	stayedAt     atomic.Pointer[time.Time] // when a stale node last had no healthy peer
 
-	rawRoute       rawRouteSupport // whether the nodes have POST /v1/jobs/raw
 	headerWarnings headerWarnings
 
 	pair         pairState

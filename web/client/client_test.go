@@ -405,7 +405,7 @@ func TestFind_sortFailsIfTheNodeIgnoresIt(t *testing.T) {
 	defer s.Close()
 	c := &client.Client{URLs: []string{s.URL}}
 	defer c.Close()
-	if _, _, err := c.Find(t.Context(), client.Search{Sort: jobs.SortTime}); !errors.Is(err, client.ErrCannotSort) {
+	if _, _, err := c.Find(t.Context(), client.Search{Sort: jobs.SortTime}); !errors.Is(err, client.ErrOldNode) {
 		t.Errorf("got %v", err)
 	}
 }

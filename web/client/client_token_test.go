@@ -128,9 +128,6 @@ func TestOldNode_orderDoesNotMatter(t *testing.T) {
 			if _, err := c.Programs(t.Context()); (err == nil) != works {
 				t.Errorf("Programs at %v: %v", urls, err)
 			}
-			if got, err := c.ProgramNodes(t.Context()); (err == nil) != works || works && !slices.Equal(got, []string{current}) {
-				t.Errorf("ProgramNodes of %v = %v, %v", urls, got, err)
-			}
 		}
 	})
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"net/url"
 	"unicode/utf8"
@@ -46,9 +45,6 @@ func (c *Client) RemoveSchedule(ctx context.Context, owner, name string) error {
 		return err
 	}
 	_, err := c.do(ctx, request{method: http.MethodDelete, path: schedulePath(name), query: ownerQuery(owner)})
-	if isMissingRoute(err) {
-		return fmt.Errorf("DELETE %s: %w", schedulePath(name), ErrOldNode)
-	}
 	return err
 }
 

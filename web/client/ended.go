@@ -22,7 +22,7 @@ type EndedPage struct {
 	Queued int
 }
 
-// Ended returns ended jobs of a run without waiting. An earlier release's node gives ErrOldNode.
+// Ended returns ended jobs of a run without waiting.
 func (c *Client) Ended(ctx context.Context, q api.EndedQuery) (EndedPage, error) {
 	out, err := postJSON[api.EndedJobs](ctx, c, "/v1/runs/ended", q)
 	page := EndedPage{Jobs: make([]EndedJob, len(out.Jobs)), Cursor: out.Cursor, Queued: out.Queued}

@@ -13,7 +13,7 @@ import (
 
 // EndedFeed returns the program jobs that completed, failed or were cancelled after a cursor, oldest
 // first. If there are none, it waits up to q.Wait. A cursor works at either node; jobs may repeat,
-// but none is skipped. A page with More may be empty. An earlier release's node gives ErrOldNode.
+// but none is skipped. A page with More may be empty.
 func (c *Client) EndedFeed(ctx context.Context, q jobs.ResultsQuery) (jobs.EndedPage, error) {
 	hasNews := func(p api.EndedPage) bool { return len(p.Jobs) > 0 || p.More || p.Restarted }
 	out, err := longPoll(q.Wait, hasNews, func(wait time.Duration) (api.EndedPage, error) {

@@ -4,4 +4,4 @@ import "time"
 
 var ServeWorker = serveWorker
 
-func init() { oldNodeTimeout = time.Minute }
+func init() { peerProbeTimeout = time.Minute }

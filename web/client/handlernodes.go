@@ -27,7 +27,7 @@ const (
 )
 
 // HandlerNodes are the nodes from which a worker of the fleet gets handler programs and their jobs. These are all nodes
-// except those that refuse the worker's polls, as a node of an earlier release does. HandlerNodes is safe for concurrent use.
+// except those that refuse the worker's polls. HandlerNodes is safe for concurrent use.
 type HandlerNodes struct {
 	worker *Client // the enrolled worker's client, which uses all nodes
 	client *Client // see HandlerNodes.Client
@@ -142,9 +142,6 @@ func (h *HandlerNodes) pollNode(ctx context.Context, base *url.URL, report api.H
 	}
 
 	orders, err = h.sendReport(ctx, base, report)
-	if workloop.NodeCode(err) == jobs.CodeInvalid {
-		orders, err = h.sendReport(ctx, base, reportForOldNode(report))
-	}
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -167,17 +164,6 @@ func (h *HandlerNodes) sendReport(ctx context.Context, base *url.URL, report api
 	}
 	err = h.worker.post(ctx, base, handlersPath, body, pollTimeout, func(text []byte) error { return json.Unmarshal(text, &orders) })
 	return orders, err
-}
-
-// reportForOldNode omits the fields and the state that a node of an earlier release refuses.
-func reportForOldNode(report api.HandlerReport) api.HandlerReport {
-	old := api.HandlerReport{NeedsCredentials: report.NeedsCredentials}
-	for _, v := range report.Versions {
-		if v.State != api.HandlerDraining {
-			old.Versions = append(old.Versions, api.HandlerVersion{Kind: v.Kind, State: v.State, Error: v.Error, Stderr: v.Stderr})
-		}
-	}
-	return old
 }
 
 // ReadFile writes a file of the version NAME@VERSION of a handler program to w.

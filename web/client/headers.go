@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -17,7 +16,7 @@ import (
 type headerWarnings struct {
 	failed    onceWarning // Client.Headers failed
 	invalid   onceWarning // its result was invalid or too large
-	notStored onceWarning // a node is of an earlier release
+	notStored onceWarning // a node up to 0.6.0 has ignored them
 }
 
 // onceWarning is a warning that is not repeated until it has been reset.
@@ -77,16 +76,4 @@ func (c *Client) checkHeadersStored(ctx context.Context, response http.Header) {
 		return
 	}
 	c.headerWarnings.notStored.log(ctx, "jobs are stored without their headers, because a node runs an earlier release; upgrade it")
-}
-
-// refusesHeaders reports whether err is the refusal of a node whose release has no headers.
-func refusesHeaders(err error) bool { return isRefusedAsUnknown(err, "headers") }
-
-// withoutHeaders returns a result of appendTaskLine without the job's headers.
-func withoutHeaders(line []byte) []byte {
-	var members map[string]json.RawMessage
-	_ = json.Unmarshal(line, &members) // never fails
-	delete(members, "headers")
-	line, _ = json.Marshal(members) // never fails
-	return append(line, '\n')
 }

@@ -18,15 +18,14 @@ import (
 	"workmanager/web/api"
 )
 
-// TakeBatch is Take for up to n jobs, at most api.MaxBatchJobs. A node of an earlier release returns a
-// single job; see Taken.IsBatched. Read each input with OpenInput.
+// TakeBatch is Take for up to n jobs, at most api.MaxBatchJobs. Read each input with OpenInput.
 func (c *Client) TakeBatch(ctx context.Context, kind string, o WorkOptions, n int) ([]*Taken, error) {
 	taken, _, err := c.takeJobs(ctx, kind, o, n)
 	return taken, err
 }
 
 func (c *Client) decodeBatchJob(j *api.BatchJob, ttl time.Duration) (*Taken, error) {
-	t := &Taken{Lease: &Lease{newLease(c, j.Lease, ttl)}, IsBatched: true, WasLost: j.WasLost}
+	t := &Taken{Lease: &Lease{newLease(c, j.Lease, ttl)}, WasLost: j.WasLost}
 	action, err := jobs.DecodeAction(j.Action)
 	if err != nil {
 		return t, err
@@ -91,9 +90,8 @@ func (c *Client) Renew(ctx context.Context, leases []*Lease, lost func(*Lease)) 
 				continue
 			}
 
-			// Renew a lease by itself in three cases. The batch failed, as it does at an earlier release, which lacks the
-			// route. The node refused this lease, and a single renewal also tries the other node. Or there is progress to
-			// report, which only a single renewal carries.
+			// Renew a lease by itself in three cases. The batch failed. The node refused this lease, and a single renewal
+			// also tries the other node. Or there is progress to report, which only a single renewal carries.
 			if err != nil || isRefused || l.l.progress.Load() != nil {
 				renewing.Go(func() {
 					if isLeaseLost(l.l.renew(ctx)) {

@@ -10,7 +10,7 @@ import (
 )
 
 // Logs returns the part of a program job's stdout and stderr that follows the cursor of an earlier
-// response. The cursor "" gives the tail of the latest attempt's streams. An earlier release's node gives ErrOldNode.
+// response. The cursor "" gives the tail of the latest attempt's streams.
 func (c *Client) Logs(ctx context.Context, id jobs.ID, cursor string) (api.JobLogs, error) {
 	return fetchNewRouteJSON[api.JobLogs](ctx, c, request{method: http.MethodGet, path: "/v1/jobs/" + id.String() + "/logs", query: url.Values{"after": {cursor}}})
 }

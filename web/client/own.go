@@ -70,11 +70,8 @@ func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string
 	for i := range batch {
 		batch[i].Headers = c.mergeHeaders(ctx, fromContext, batch[i].Headers)
 	}
-	return c.sendOwnBatch(ctx, batch, worker, ttl, followUpsOf(ctx).take(len(batch)))
-}
+	isFollowUp := followUpsOf(ctx).take(len(batch))
 
-// sendOwnBatch submits the tasks as they are. If the node has no headers, it resends the refused tasks without them.
-func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, ttl time.Duration, isFollowUp bool) ([]Owned, error) {
 	ack := jobs.AckDefault
 	if slices.ContainsFunc(batch, func(t Task) bool { return t.Ack == jobs.AckBoth }) {
 		ack = jobs.AckBoth
@@ -101,11 +98,7 @@ func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, 
 	}
 
 	out := make([]Owned, len(batch))
-	areHeadersRefused := false
 	err := c.postLines(ctx, r, text, len(batch), func(i int, l api.BatchLine) error {
-		if hasHeaders && l.Error != nil && refusesHeaders(fromProblem(*l.Error)) {
-			areHeadersRefused = true
-		}
 		s, err := toSubmitted(l)
 		out[i] = Owned{ID: s.ID, State: s.State, Existed: s.Existed, Err: s.Err}
 		if l.Lease != "" {
@@ -113,23 +106,6 @@ func (c *Client) sendOwnBatch(ctx context.Context, batch []Task, worker string, 
 		}
 		return err
 	})
-	if err != nil || !areHeadersRefused {
-		return out, err
-	}
-
-	var refused []Task
-	var indexes []int
-	for i, t := range batch {
-		if out[i].Err != nil { // includes the later jobs of a refused job's group
-			t.Headers = nil
-			refused = append(refused, t)
-			indexes = append(indexes, i)
-		}
-	}
-	resent, err := c.sendOwnBatch(ctx, refused, worker, ttl, isFollowUp)
-	for i, owned := range resent {
-		out[indexes[i]] = owned
-	}
 	return out, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net/http"
 	"net/url"
 	"slices"
 	"sync"
@@ -22,6 +23,9 @@ const (
 	// maxDiscovered bounds the number of discovered nodes.
 	maxDiscovered = 4
 )
+
+// peerProbeTimeout bounds how long isUsablePeer waits for a hung node. Tests lengthen it.
+var peerProbeTimeout = time.Second
 
 // FindPeer lets a client with a single URL fail over to the other node of the pair. The peer's address
 // is looked up before FindPeer returns, and then periodically until stop is called or ctx is done.
@@ -55,19 +59,29 @@ func (c *Client) lookUpPeer(ctx context.Context) {
 	// A remote node's loopback address is not reachable from here.
 	if host := peer.Hostname(); host != "" && (!isLoopback(host) || isLoopback(given.Hostname())) {
 		known, _ := c.nodes()
-		if slices.ContainsFunc(known, func(u *url.URL) bool { return u.Host == peer.Host }) || c.isUsablePeer(ctx, peer.String()) {
+		if slices.ContainsFunc(known, func(u *url.URL) bool { return u.Host == peer.Host }) || c.isUsablePeer(ctx, &peer) {
 			c.addDiscoveredNodes([]string{peer.String()})
 		}
 	}
 }
 
 // isUsablePeer reports whether a peer can take the client's requests. A peer that does not respond counts as usable.
-// A peer is unusable if its release lacks program jobs, or if the client cannot verify its certificate, as when the
-// client trusts only the certificate of a proxy or an --api-cert.
-func (c *Client) isUsablePeer(ctx context.Context, peer string) bool {
-	isOld, err := c.probeRelease(ctx, peer)
+// A peer is unusable if the client cannot verify its certificate, as when the client trusts only the certificate of a
+// proxy or an --api-cert. The probe carries no token.
+func (c *Client) isUsablePeer(ctx context.Context, peer *url.URL) bool {
+	ctx, cancel := context.WithTimeout(ctx, peerProbeTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, peer.JoinPath("/healthz").String(), http.NoBody)
+	if err != nil {
+		return false
+	}
+
+	resp, err := c.directHTTP.Do(req)
+	if err == nil {
+		_ = resp.Body.Close() // only the handshake matters
+	}
 	_, isUnverified := errors.AsType[*tls.CertificateVerificationError](err)
-	return !isOld && !isUnverified
+	return !isUnverified
 }
 
 // nodes returns the configured and discovered nodes, and the index of the last to respond.

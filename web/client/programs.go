@@ -2,13 +2,9 @@ package client
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 
-	"workmanager/jobs"
 	"workmanager/web/api"
 )
 
@@ -18,23 +14,9 @@ func (c *Client) Programs(ctx context.Context) (api.ProgramList, error) {
 }
 
 // AddProgram registers p as kind, which is NAME@VERSION or, for the next version, NAME. Upload the
-// files of p first. AddProgram requires operator rights and is idempotent. A node whose release has no
-// handler programs refuses one with ErrOldNode.
+// files of p first. AddProgram requires operator rights and is idempotent.
 func (c *Client) AddProgram(ctx context.Context, kind string, p api.Registration) (api.ProgramList, error) {
-	added, err := fetchJSON[api.ProgramList](ctx, c, jsonRequest(http.MethodPut, "/v1/programs/"+escapeKind(kind), p))
-	if len(p.Serves) > 0 && isUnknownField(err) {
-		err = fmt.Errorf("register a handler program: %w", ErrOldNode)
-	}
-	return added, err
-}
-
-func isUnknownField(err error) bool { return hasProblem(err, "value_error.extra") }
-
-func isUnknownValue(err error) bool { return hasProblem(err, "value_error.const") }
-
-func hasProblem(err error, problemType string) bool {
-	var refusal *jobs.Error
-	return errors.As(err, &refusal) && slices.ContainsFunc(refusal.Problems, func(p jobs.Problem) bool { return p.Type == problemType })
+	return fetchJSON[api.ProgramList](ctx, c, jsonRequest(http.MethodPut, "/v1/programs/"+escapeKind(kind), p))
 }
 
 // RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed programs.
@@ -52,14 +34,9 @@ func (c *Client) RemoveRegistration(ctx context.Context, p api.Program) (api.Pro
 // Rollout returns the fleet's status, including the rollout of the handler program whose api.Program.ID is
 // registration. Call it every second until the rollout's state is final, always with the same value of caller, a
 // random string of up to 32 bytes. Meanwhile the fleet keeps a worker for the version, or launches one. With an empty
-// registration, Rollout only checks that the fleet supports rollouts. It requires operator rights. Nodes of an earlier
-// release refuse with ErrOldNode.
+// registration, Rollout only checks that the fleet supports rollouts. It requires operator rights.
 func (c *Client) Rollout(ctx context.Context, registration, caller string) (api.FleetStatus, error) {
-	r := request{method: http.MethodPost, path: "/v1/fleet", query: url.Values{"do": {api.FleetRollout}}, isOldNode: isUnknownValue}
+	r := request{method: http.MethodPost, path: "/v1/fleet", query: url.Values{"do": {api.FleetRollout}}}
 	setNonEmpty(r.query, map[string]string{"registration": registration, "caller": caller})
-	f, err := fetchJSON[api.FleetStatus](ctx, c, r)
-	if isUnknownValue(err) {
-		err = fmt.Errorf("wait for a rollout: %w", ErrOldNode)
-	}
-	return f, err
+	return fetchJSON[api.FleetStatus](ctx, c, r)
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"workmanager/jobs"
 	"workmanager/web/client"
 )
 
@@ -40,8 +39,4 @@ func TestClient_errorsOmitPasswordOfURL(t *testing.T) {
 	})
 	_, err := broken.Status(t.Context())
 	check("Status", err)
-
-	old := newClient(func(w http.ResponseWriter, _ *http.Request) { writeProblem(w, http.StatusNotFound, jobs.CodeNoRoute) })
-	_, err = old.ProgramNodes(t.Context())
-	check("ProgramNodes", err)
 }

@@ -31,9 +31,7 @@ type request struct {
 	isFollowUp   bool // the request submits only follow-ups, or uploads a file for one
 	decode       func(io.Reader) error
 	onSuccess    func(*http.Response) error // checks a 2xx before decode; may be nil
-	mayLackRoute bool                       // the route is not yet known to exist; see needsContinue
 	oldNodes     []url.URL                  // nodes that lack the route
-	isOldNode    func(refusal error) bool   // recognizes a node that has the route but not the feature; may be nil
 }
 
 // pollWait returns how long the node may wait before it responds. It is 0 unless the request is a long poll.
@@ -66,22 +64,9 @@ func (r *request) build(ctx context.Context, node *url.URL, credential string, b
 	return req, nil
 }
 
-const (
-	// largeBodyBytes is the size from which a body may exceed a limit of the node or of a proxy.
-	largeBodyBytes = 1 << 20
-	// smallBodyBytes is the size up to which a body fits in the buffers of a connection.
-	smallBodyBytes = 32 << 10
-)
-
-// needsContinue reports whether a body waits for 100 Continue, so that a refusal arrives before the body
-// is sent. A node that lacks the route may otherwise close the connection before its response is read.
-// A size of 0 means unknown.
-func (r *request) needsContinue(size int64) bool {
-	if r.mayLackRoute {
-		return size == 0 || size > smallBodyBytes
-	}
-	return size >= largeBodyBytes
-}
+// largeBodyBytes is the size from which a body may exceed a limit of the node or of a proxy. Such a body waits for
+// 100 Continue, so that a refusal arrives before the body is sent.
+const largeBodyBytes = 1 << 20
 
 // do performs the call and passes a 2xx body to r.decode. Any other outcome is returned as a
 // *jobs.Error, ErrUnreachable, an error of r.data or the cause of ctx.
@@ -104,11 +89,7 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, error) {
 		return nil, err
 	}
 
-	code := jobs.CodeOf(err)
-	if r.isOldNode != nil && r.isOldNode(err) {
-		code = jobs.CodeNoRoute
-	}
-	switch code {
+	switch jobs.CodeOf(err) {
 	case jobs.CodeAuth:
 		c.dropCredential()
 		if c.awaitToken(ctx, k.token) {
@@ -288,7 +269,7 @@ func (k *call) newRequest(ctx context.Context, node *url.URL) (*http.Request, er
 		body, _, err := k.openData()
 		return body, err
 	}
-	if k.request.needsContinue(req.ContentLength) {
+	if req.ContentLength >= largeBodyBytes {
 		req.Header.Set("Expect", "100-continue")
 	}
 	return req, nil

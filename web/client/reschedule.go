@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"time"
 
@@ -21,9 +20,5 @@ type RescheduleOptions struct {
 func (c *Client) Reschedule(ctx context.Context, id jobs.ID, o RescheduleOptions) (jobs.View, error) {
 	r := request{method: http.MethodPost, path: "/v1/jobs/" + id.String() + "/reschedule", query: ackQuery(o.Ack)}
 	setNonEmpty(r.query, map[string]string{"delay": formatDuration(o.Delay), "run_at": formatTime(o.RunAt)})
-	v, err := c.fetchView(ctx, r)
-	if isMissingRoute(err) {
-		err = fmt.Errorf("reschedule a job: %w", ErrOldNode)
-	}
-	return v, err
+	return c.fetchView(ctx, r)
 }

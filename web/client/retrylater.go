@@ -8,7 +8,7 @@ import (
 )
 
 // Snooze returns an error that, returned by a [Handler], runs the job again after d without using
-// a retry. d is limited to jobs.MaxRetryDelay, and a negative d means now. A node of an earlier release ignores d.
+// a retry. d is limited to jobs.MaxRetryDelay, and a negative d means now.
 func Snooze(d time.Duration) error {
 	return &delayError{delay: clampDelay(d)}
 }

@@ -76,8 +76,8 @@ func (c *Client) Serve(ctx context.Context, kind string, o ServeOptions, handle 
 }
 
 // ServeKinds is like [Client.Serve] for several kinds, which share o.Concurrency. Higher priority goes first
-// across the kinds, and at equal priority they are served round-robin. Priority applies only within each kind if a node is of
-// an earlier release, or if the token may lease other clients' jobs (--serves) of some of the kinds but not of all.
+// across the kinds, and at equal priority they are served round-robin. Priority applies only within each kind if the
+// token may lease other clients' jobs (--serves) of some of the kinds but not of all.
 func (c *Client) ServeKinds(ctx context.Context, handlers map[string]Handler, o ServeOptions) error {
 	if err := cmp.Or(c.Check(), checkHandlers(handlers)); err != nil {
 		return err

@@ -82,55 +82,30 @@ func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, err
 // submitTask submits a program job, with further parameters in query.
 func (c *Client) submitTask(ctx context.Context, t Task, query url.Values) (job api.Job, head http.Header, err error) {
 	t.Headers = c.mergeHeaders(ctx, c.contextHeaders(ctx), t.Headers)
-	hasHeaders := len(t.Headers) > 0
 	if t.Key == "" && !t.Unique {
 		if t.Key, err = c.newKey(); err != nil {
 			return job, nil, err
 		}
 	}
 
-	isFollowUp := followUpsOf(ctx).take(1)
-	job, head, err = c.sendTask(ctx, &t, query, isFollowUp)
-	if hasHeaders && refusesHeaders(err) {
-		t.Headers = nil
-		job, head, err = c.sendTask(ctx, &t, query, isFollowUp)
-	}
-	if hasHeaders && err == nil {
-		c.checkHeadersStored(ctx, head)
-	}
-	return job, head, explainUnknownOption(err)
-}
-
-// sendTask submits t as it is, by the route that suits its input.
-func (c *Client) sendTask(ctx context.Context, t *Task, query url.Values, isFollowUp bool) (api.Job, http.Header, error) {
 	options, err := t.encode()
 	if err != nil {
-		return api.Job{}, nil, err
+		return job, nil, err
 	}
-	r := request{method: http.MethodPost, query: ackQuery(t.Ack), isFollowUp: isFollowUp}
+	r := request{method: http.MethodPost, query: ackQuery(t.Ack), isFollowUp: followUpsOf(ctx).take(1)}
 	maps.Copy(r.query, query)
 	r.setHeader(api.HeaderIdempotencyKey, t.Key)
 	if t.Input == nil {
-		return fetchJSONWithHeader[api.Job](ctx, c, jsonSubmit(r, string(options), Bytes(nil)))
+		r.path, r.data = "/v1/jobs", asJSON(Bytes(nil), string(options))
+		r.setHeader("Content-Type", "application/json")
+	} else { // a line of JSON, and then the unencoded input
+		r.path, r.data = "/v1/jobs/raw", prepend(string(options)+"}\n", correctZeroSize(t.Input))
+		r.setHeader("Content-Type", "application/octet-stream")
 	}
-	return c.submitWithInput(ctx, r, string(options), correctZeroSize(t.Input))
-}
 
-// rawSubmit completes r with a body that has a line of JSON and then the unencoded input.
-// options is the result of Task.encode.
-func rawSubmit(r request, options string, input Data) request {
-	r.path = "/v1/jobs/raw"
-	r.header = r.header.Clone()
-	r.setHeader("Content-Type", "application/octet-stream")
-	r.data = prepend(options+"}\n", input)
-	return r
-}
-
-// jsonSubmit is like rawSubmit, but the body is one JSON object with the input in base64.
-func jsonSubmit(r request, options string, input Data) request {
-	r.path = "/v1/jobs"
-	r.header = r.header.Clone()
-	r.setHeader("Content-Type", "application/json")
-	r.data = asJSON(input, options)
-	return r
+	job, head, err = fetchJSONWithHeader[api.Job](ctx, c, r)
+	if err == nil && len(t.Headers) > 0 {
+		c.checkHeadersStored(ctx, head)
+	}
+	return job, head, err
 }

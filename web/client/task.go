@@ -11,7 +11,7 @@ import (
 )
 
 // Task describes a program job to submit. Only Kind is required. A node whose release lacks
-// one of the options that are set, other than Headers, gives ErrOldNode, and stores nothing.
+// one of the options that are set refuses the job with jobs.CodeInvalid.
 type Task struct {
 	Kind     string // the job's type, by which workers select jobs
 	Name     string // display name, usually a file name
@@ -43,8 +43,7 @@ type Task struct {
 	Parallel bool
 
 	// Headers carry context to the handler, such as a trace or a request ID; see also Client.Headers. Names and
-	// values may total jobs.MaxHeadersBytes. Only a lease shows them, and a repeated Key keeps the first job's. While
-	// a node is of an earlier release, the job is stored without them.
+	// values may total jobs.MaxHeadersBytes. Only a lease shows them, and a repeated Key keeps the first job's.
 	Headers map[string]string
 }
 

@@ -7,7 +7,7 @@ import (
 	"workmanager/web/api"
 )
 
-// Timeline returns the attempts of a run by host and slot. It returns ErrOldNode if the node's release lacks this route.
+// Timeline returns the attempts of a run by host and slot.
 func (c *Client) Timeline(ctx context.Context, q api.TimelineQuery) (api.Timeline, error) {
 	r := filterRequest("/v1/timeline", api.JobFilter{Run: q.Run, Owner: q.Owner}, "", q.Limit)
 	setNonEmpty(r.query, map[string]string{"host": q.Host})

@@ -55,7 +55,7 @@ type Leased struct {
 
 	// Attempt counts from 1. Snoozed and interrupted attempts count, but not leases released before the job started.
 	Attempt int
-	// RetriesLeft counts the retries after this attempt. It is nil if the node is of an earlier release.
+	// RetriesLeft counts the retries after this attempt. It is nil if the node does not report it.
 	RetriesLeft *int
 	// Group and Label are empty if the job has none, or belongs to another client.
 	Group, Label string
@@ -209,9 +209,7 @@ func (l *lease) failAfter(ctx context.Context, job *Leased, cancel context.Cance
 type Taken struct {
 	Leased
 	Lease *Lease
-	// IsBatched means that the node supports TakeBatch. WasLost is valid only if IsBatched is set.
-	IsBatched bool
-	// WasLost means that the lease of the previous attempt expired.
+	// WasLost means that the lease of the previous attempt expired. Only TakeBatch sets it.
 	WasLost bool
 
 	input    *spool     // nil until downloaded

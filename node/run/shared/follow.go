@@ -2,7 +2,6 @@ package shared
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -48,12 +47,10 @@ func newFollower(queue Queue, cfg *Config) *follower {
 // start makes the first poll, and must be called before any job is submitted. It returns a function that polls until ctx
 // is done.
 func (f *follower) start(ctx context.Context) (run func()) {
-	_, err := f.poll(ctx)
+	_, _ = f.poll(ctx) // the next poll tries again
 	return func() {
-		for delay := minFollowDelay; !errors.Is(err, client.ErrOldNode) && ctxtime.Sleep(ctx, delay) == nil; {
-			var n int
-			n, err = f.poll(ctx)
-			if n > 0 {
+		for delay := minFollowDelay; ctxtime.Sleep(ctx, delay) == nil; {
+			if n, _ := f.poll(ctx); n > 0 {
 				delay = minFollowDelay
 			} else {
 				delay = min(2*delay, maxFollowDelay)

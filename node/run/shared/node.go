@@ -73,12 +73,9 @@ func (n *Node) HasRun(ctx context.Context, tag string) (hasJobs bool) {
 	return err == nil && hasJobs
 }
 
-// EachJob calls f for each job of a run, oldest first. If the node is too old to list jobs, f is not called.
+// EachJob calls f for each job of a run, oldest first.
 func (n *Node) EachJob(ctx context.Context, tag string, f func(jobs.View)) error {
-	if err := eachJob(ctx, n.client, api.JobFilter{Run: tag}, f); !errors.Is(err, client.ErrOldNode) {
-		return err
-	}
-	return nil
+	return eachJob(ctx, n.client, api.JobFilter{Run: tag}, f)
 }
 
 func eachJob(ctx context.Context, c *Client, filter api.JobFilter, f func(jobs.View)) error {

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"time"
@@ -76,10 +76,8 @@ type nodeQueue struct {
 	results        batch.Batcher[jobs.ID, Status] // the zero Status for a job that the node did not return
 	singleRequests limiter                        // bounds the single requests made when a batch does not return a job
 
-	// Only Heartbeat uses these fields, and is not called concurrently.
-	isOldNode  bool  // the node is of a release that has no heartbeats
-	omitsHosts bool  // the node refuses a heartbeat with hosts, as an earlier release does
-	cancelled  int64 // the number of cancelled jobs when they were last listed
+	// Only Heartbeat uses this field, and is not called concurrently.
+	cancelled int64 // the number of cancelled jobs when they were last listed
 }
 
 // newNodeQueue returns the queue of a run. Batches of submissions use ctx, and batches of reports use reportCtx.
@@ -177,9 +175,6 @@ func (q *nodeQueue) readResults(ctx context.Context, query api.EndedQuery, ids [
 		query.IDs = append(query.IDs, id.String())
 	}
 	page, err := q.client.Ended(ctx, query)
-	if errors.Is(err, client.ErrOldNode) {
-		err = nil
-	}
 	statuses := make([]Status, len(ids))
 	for _, j := range page.Jobs {
 		statuses[index[j.ID]] = endedStatus(j)
@@ -231,21 +226,13 @@ func (q *nodeQueue) Explain(ctx context.Context, id jobs.ID) (string, error) {
 }
 
 func (q *nodeQueue) Heartbeat(ctx context.Context, h api.RunHeartbeat) (control api.RunControl, cancelled []jobs.ID, err error) {
-	filter := api.JobFilter{Run: h.Run, State: string(jobs.StateCancelled)}
-	if !q.isOldNode {
-		control, err = q.sendHeartbeat(ctx, h)
-		q.isOldNode = errors.Is(err, client.ErrOldNode)
-	}
-	if q.isOldNode {
-		var totals jobs.Totals
-		_, totals, err = q.client.Find(ctx, client.Search{JobFilter: filter, Limit: 1})
-		control.CancelledJobs = totals.Cancelled
-	}
-
+	clipHosts(&h)
+	control, err = q.client.Heartbeat(ctx, h)
 	if err != nil || control.CancelledJobs == q.cancelled {
 		return control, nil, err
 	}
 
+	filter := api.JobFilter{Run: h.Run, State: string(jobs.StateCancelled)}
 	err = eachJob(ctx, q.client, filter, func(v jobs.View) { cancelled = append(cancelled, v.ID) })
 	if err == nil {
 		q.cancelled = control.CancelledJobs
@@ -253,19 +240,16 @@ func (q *nodeQueue) Heartbeat(ctx context.Context, h api.RunHeartbeat) (control 
 	return control, cancelled, err
 }
 
-func (q *nodeQueue) sendHeartbeat(ctx context.Context, h api.RunHeartbeat) (api.RunControl, error) {
-	if !q.omitsHosts {
-		control, err := q.client.Heartbeat(ctx, h)
-		q.omitsHosts = jobs.CodeOf(err) == jobs.CodeInvalid
-		if !q.omitsHosts {
-			return control, err
-		}
+// clipHosts shortens the names of hosts to the 100 characters that a node accepts.
+func clipHosts(h *api.RunHeartbeat) {
+	clip := func(name *string) { *name = fmt.Sprintf("%.100s", *name) }
+	clip(&h.Host)
+	for i := range h.Hosts {
+		clip(&h.Hosts[i].Host)
 	}
-	h.Host, h.Hosts = "", nil
 	for i := range h.Running {
-		h.Running[i].Host, h.Running[i].Slot = "", 0
+		clip(&h.Running[i].Host)
 	}
-	return q.client.Heartbeat(ctx, h)
 }
 
 // nodeLease implements worker.Lease with the cheapest report supported by the node.
@@ -301,7 +285,7 @@ func (l *nodeLease) sendOutput(ctx context.Context, r *exec.Result) error {
 	case r.Delivered != nil:
 		report.Delivered = r.Delivered
 		err := l.sendBatched(report)
-		needsBytes := jobs.CodeOf(err) == jobs.CodeInvalid // a node of an earlier release refuses Delivered
+		needsBytes := jobs.CodeOf(err) == jobs.CodeInvalid // a shared node refuses Delivered within its size limit
 		if !needsBytes || out == nil {
 			return err
 		}

@@ -1,15 +1,12 @@
 package integration
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
 	"log/slog"
 	"maps"
 	"net/http"
-	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -106,61 +103,29 @@ func TestHeaders_reachTheHandlerOfServe(t *testing.T) {
 	}
 }
 
-// headerlessTransport makes a node refuse headers as an earlier release does, by renaming the member.
-type headerlessTransport struct{}
+// unconfirmingTransport makes a node look like one that ignores a job's headers.
+type unconfirmingTransport struct{}
 
-func (headerlessTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	rename := func(body io.ReadCloser, from, to string) io.ReadCloser {
-		defer body.Close()
-		text, _ := io.ReadAll(body) // a truncated body fails the test later
-		return io.NopCloser(bytes.NewReader(bytes.ReplaceAll(text, []byte(from), []byte(to))))
-	}
-	if r.Body != nil {
-		r = r.Clone(r.Context())
-		r.Body = rename(r.Body, `"headers"`, `"unknown"`)
-	}
+func (unconfirmingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := http.DefaultTransport.RoundTrip(r)
 	if err == nil {
 		resp.Header.Del(api.HeaderHeadersStored)
-		resp.Body = rename(resp.Body, `"unknown"`, `"headers"`)
 	}
 	return resp, err
 }
 
-func TestHeaders_olderNodeStoresTheJobsInOrderWithOneWarning(t *testing.T) {
-	c, log := newLoggedClient(t)
-	c.HTTP = &http.Client{Transport: headerlessTransport{}}
-	headers := map[string]string{"trace": "1"}
+func TestHeaders_unconfirmedGiveOneWarning(t *testing.T) {
 	for name, submit := range submitters {
+		c, log := newLoggedClient(t)
+		c.HTTP = &http.Client{Transport: unconfirmingTransport{}}
 		for _, input := range []client.Data{nil, client.Bytes([]byte("in"))} {
-			id, err := submit(t.Context(), c, client.Task{Kind: "k", Input: input, Headers: headers})
-			if err != nil {
+			if _, err := submit(t.Context(), c, client.Task{Kind: "k", Input: input, Headers: map[string]string{"trace": "1"}}); err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			if job := workOnce(t, c); job.ID != id || job.Headers != nil {
-				t.Errorf("%s: the handler got %+v", name, job)
-			}
 		}
-	}
-	var batch []client.Submission
-	for i := range 6 {
-		task := &client.Task{Kind: "k", Group: "g", Name: strconv.Itoa(i)}
-		if i%2 == 1 {
-			task.Headers = headers
+
+		if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "without their headers") {
+			t.Errorf("%s: the log is %q, want one warning", name, text)
 		}
-		batch = append(batch, client.Submission{Task: task})
-	}
-	for s, err := range c.Batch(t.Context(), slices.Values(batch), jobs.AckDefault) {
-		if err != nil || s.Err != nil || s.Existed {
-			t.Fatalf("Batch yields %+v, %v", s, err)
-		}
-	}
-	for _, s := range batch {
-		if got := workOnce(t, c).Name; got != s.Task.Name {
-			t.Errorf("job %s ran in the place of job %s", got, s.Task.Name)
-		}
-	}
-	if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "without their headers") {
-		t.Errorf("the log is %q, want one warning", text)
 	}
 }

@@ -3,11 +3,9 @@ package integration
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -132,36 +130,6 @@ func TestSubmit_sendsAnInputThatReportsNoSize(t *testing.T) {
 	id := submitToK(t, c, client.Task{Input: procFile})
 	if got := inputOf(t, c, id); got != "in" {
 		t.Errorf("the input is %q", got)
-	}
-}
-
-func TestSubmit_optionUnknownToTheNodeGivesErrOldNode(t *testing.T) {
-	problem := api.Problem{Status: http.StatusUnprocessableEntity, Code: string(jobs.CodeInvalid), Errors: []api.FieldError{
-		{Loc: []string{"body", "delay"}, Msg: "no such field; a hash job has data", Type: "value_error.extra"},
-	}}
-	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if body, _ := io.ReadAll(r.Body); !strings.Contains(string(body), `"delay":"1h0m0s"`) {
-			t.Errorf("%s with %s would ignore the delay", r.URL, body)
-		}
-		var reply any = api.BatchLine{Line: 1, Error: &problem}
-		if r.URL.Path != "/v1/jobs/batch" {
-			w.Header().Set("Content-Type", api.MediaProblem)
-			w.WriteHeader(problem.Status)
-			reply = problem
-		}
-		if err := json.NewEncoder(w).Encode(reply); err != nil {
-			t.Error(err)
-		}
-	}))
-	defer old.Close()
-	c := &client.Client{URLs: []string{old.URL}}
-	defer c.Close()
-	for name, submit := range submitters {
-		for _, input := range []client.Data{nil, client.Bytes([]byte("in"))} {
-			if _, err := submit(t.Context(), c, client.Task{Kind: "k", Key: "key", Input: input, Delay: time.Hour}); !errors.Is(err, client.ErrOldNode) {
-				t.Errorf("%s = %v, want ErrOldNode", name, err)
-			}
-		}
 	}
 }
 

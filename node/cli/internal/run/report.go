@@ -2,7 +2,6 @@ package run
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -56,16 +55,12 @@ func newRunReport(c *cli.Context, cfg *run.Config) (*runReport, error) {
 	return &runReport{file: file, cfg: cfg, began: time.Now()}, nil
 }
 
-// attach makes the run fetch its timeline when it ends. If the run uses a node, attach first checks that the node
-// supports timelines.
+// attach makes the run fetch its timeline when it ends. If the run uses a node, attach first checks that the caller
+// may read timelines there.
 func (r *runReport) attach(ctx context.Context, cl *client.Client) error {
 	r.client = cl
 	if r.client != nil {
-		_, err := r.client.Timeline(ctx, api.TimelineQuery{Run: "~"})
-		if errors.Is(err, client.ErrOldNode) {
-			return errors.New("--report needs the timeline of the run, and the node is too old to have one; upgrade the node, or leave out --report")
-		}
-		if err != nil {
+		if _, err := r.client.Timeline(ctx, api.TimelineQuery{Run: "~"}); err != nil {
 			return err
 		}
 	}

@@ -115,10 +115,11 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 
 	var cl *client.Client // nil in a local run
 	if cfg.Node != "" {
-		if cl, err = programClient(c); err != nil {
+		cl = term.NewClient(c, term.Nodes(c))
+		defer cl.Close()
+		if err := cl.Check(); err != nil {
 			return err
 		}
-		defer cl.Close()
 		cfg.Client = shared.NewNode(cl)
 		if err := configureNode(c, cl, &cfg); err != nil {
 			return err
@@ -400,14 +401,6 @@ func splitRun(args []string) (files, command []string) {
 	return args, nil
 }
 
-// programClient returns a client for the URLs of --node, without the nodes whose release lacks program jobs.
-func programClient(c *cli.Context) (*client.Client, error) {
-	all := term.NewClient(c, term.Nodes(c))
-	defer all.Close()
-	urls, err := all.ProgramNodes(c.Context)
-	return term.NewClient(c, urls), err
-}
-
 // isRegisteredProgram reports whether a run's command names a program stored at the nodes by "program
 // add". Such jobs run only on workers, even if a local program has the same name.
 func isRegisteredProgram(c *cli.Context, cl *client.Client, cfg *run.Config) (bool, error) {
@@ -419,9 +412,6 @@ func isRegisteredProgram(c *cli.Context, cl *client.Client, cfg *run.Config) (bo
 		}
 	}
 	all, err := cl.Programs(c.Context)
-	if jobs.CodeOf(err) == jobs.CodeNoRoute {
-		return false, nil
-	}
 	name, _, _ := strings.Cut(kind, "@")
 	return slices.ContainsFunc(all.Programs, func(p api.Program) bool { return p.Name == name && len(p.Serves) == 0 }), err
 }

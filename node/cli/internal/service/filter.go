@@ -150,12 +150,6 @@ func applyAction(c *cli.Context, ui *term.Terminal, private PrivateNode, req api
 			counts["would_change"] = *a.WouldChange
 		}
 		err = term.PrintJSON(ui.Stdout, term.Format(c), counts)
-	case dry && a.WouldChange == nil && a.Jobs > 0:
-		matches := jobs.Commas(a.Jobs) + " jobs match"
-		if a.Jobs == 1 {
-			matches = "1 job matches"
-		}
-		_, err = fmt.Fprintf(ui.Stdout, "%s; the node runs an earlier release and cannot tell how many would be %s\n", matches, verb)
 	case a.WouldChange != nil && *a.WouldChange != a.Jobs:
 		_, err = fmt.Fprintf(ui.Stdout, "%s of %s would be %s\n", jobs.Commas(*a.WouldChange), jobs.Plural(a.Jobs, "job"), verb)
 	case dry:
@@ -201,7 +195,7 @@ func describeRetrying(c *cli.Context, cl *client.Client, f api.JobFilter) string
 
 	f.State = string(jobs.WaitRetrying)
 	page, _, err := cl.Find(c.Context, client.Search{JobFilter: f, Limit: 1})
-	if err != nil || page.Matched.Jobs == 0 { // an earlier release cannot count them
+	if err != nil || page.Matched.Jobs == 0 {
 		return ""
 	}
 

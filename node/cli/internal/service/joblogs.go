@@ -66,11 +66,6 @@ func jobLogs(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	for cursor := ""; ; {
 		part, err := cl.Logs(c.Context, id, cursor)
 		switch {
-		case errors.Is(err, client.ErrOldNode):
-			return &term.Failure{
-				Exit: term.ExitFailed, Code: "failed", Err: errors.New("the node runs an earlier release without 'job logs'"),
-				Hint: fmt.Sprintf("upgrade the node, or use 'workmanager job stderr %s%s' and 'job output'", id, term.NodeArg(c)),
-			}
 		case err != nil && (cursor == "" || term.Classify(c.Context, err).Exit != term.ExitUnreachable):
 			return err
 		case err != nil:

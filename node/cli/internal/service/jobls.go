@@ -2,7 +2,6 @@ package service
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -69,11 +68,6 @@ func jobList(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 
 	s.Newest = screen.IsTerminal(ui.Stdout) && (f == term.FormatTable || f == formatWide) && s.After == "" && s.Sort == ""
 	all, totals, err := collectJobs(c, cl, s, hasFilter || s.Newest)
-	if errors.Is(err, client.ErrOldNode) && !hasFilter {
-		ui.Say("listing oldest first: the node runs an earlier release")
-		s.Newest = false
-		all, totals, err = collectJobs(c, cl, s, false)
-	}
 	switch {
 	case err != nil:
 	case s.Sort != "" && (f == term.FormatTable || f == formatWide):

@@ -103,7 +103,7 @@ func findJobByShortID(c *cli.Context, cl *client.Client, digits string, rule arg
 	switch {
 	case c.Context.Err() != nil:
 		return jobs.ID{}, c.Context.Err()
-	case timedOut || errors.Is(err, client.ErrOldNode):
+	case timedOut:
 		return jobs.ID{}, term.Usagef("cannot look up the short ID %s: %v", digits, err)
 	case err != nil:
 		return jobs.ID{}, fmt.Errorf("cannot look up the short ID %s: %w", digits, err)
@@ -127,8 +127,6 @@ func findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, int
 	l, totals, err := cl.Find(c.Context, client.Search{JobFilter: api.JobFilter{Name: name}, Newest: true})
 	_, parseErr := jobs.ParseID(name)
 	switch {
-	case errors.Is(err, client.ErrOldNode):
-		return jobs.ID{}, 0, term.Usagef("%w; the node runs an earlier release that cannot find jobs by name", parseErr)
 	case err != nil && c.Context.Err() == nil && shortIDPattern.MatchString(name):
 		return jobs.ID{}, 0, fmt.Errorf("cannot look up the short ID %s: %w", name, err)
 	case err != nil && c.Context.Err() == nil && strings.Trim(strings.ToLower(name), "0123456789abcdef-") == "":

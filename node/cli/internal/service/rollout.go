@@ -35,7 +35,7 @@ type rollout struct {
 func prepareRollout(ctx context.Context, ui *term.Terminal, cl *client.Client) (*rollout, error) {
 	f, err := cl.Rollout(ctx, "", "")
 	switch {
-	case errors.Is(err, client.ErrOldNode) || jobs.CodeOf(err) == jobs.CodeConflict || jobs.CodeOf(err) == jobs.CodeNotFound:
+	case jobs.CodeOf(err) == jobs.CodeConflict || jobs.CodeOf(err) == jobs.CodeNotFound:
 		return nil, &term.Failure{Exit: term.ExitFailed, Code: string(jobs.CodeConflict), Err: err, Hint: "nothing was registered; omit --wait to register the version without a check"}
 	case err != nil:
 		return nil, err
@@ -54,8 +54,8 @@ func launchBlockedError(why, hint string) *term.Failure {
 
 // run waits until the rollout of the added version has ended, and undoes it unless it has succeeded.
 func (r *rollout) run(ctx context.Context, added api.ProgramList, timeout time.Duration) error {
-	if len(added.Programs) != 1 || added.Programs[0].ID == "" {
-		return fmt.Errorf("the version is registered, but cannot be awaited: %w", client.ErrOldNode)
+	if len(added.Programs) != 1 {
+		return fmt.Errorf("cannot await the version: the node has returned %d programs, want 1", len(added.Programs))
 	}
 	p := added.Programs[0]
 	hint := fmt.Sprintf("%s stays registered: 'workmanager fleet ls' shows its state, and 'workmanager program rm %[1]s' removes it", p.Kind)

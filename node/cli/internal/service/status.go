@@ -118,7 +118,7 @@ func fetchStatusDetails(ctx context.Context, a nodeAnswers, f string) statusDeta
 		return details
 	}
 	search := client.Search{JobFilter: api.JobFilter{State: string(jobs.WaitRetrying)}, Limit: 1}
-	if page, _, err := cl.Find(ctx, search); err == nil { // a node of an earlier release cannot count retrying jobs
+	if page, _, err := cl.Find(ctx, search); err == nil { // the status is useful without this count
 		details.retrying = api.Matched{Jobs: page.Matched.Jobs, AtLeast: page.Matched.AtLeast}
 	}
 	return details
@@ -276,7 +276,7 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	if err := term.PrintTable(stdout, []string{"MACHINE", "SLOTS", "RUN"}, hostRows(details.runs)); err != nil {
 		return err
 	}
-	// A peer of release 0.9.0 does not share its list, and clients get none.
+	// The peer's workers may be missing from the list, and clients get none.
 	if peer.Workers > 0 && listed < s.Workers && s.Clients.OwnOpenJobs == nil {
 		fmt.Fprintf(stdout, "For more hash workers, see the status of node %s.\n", peer.Node)
 	}

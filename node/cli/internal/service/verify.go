@@ -226,10 +226,6 @@ func fetchClaim(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *clai
 	}
 
 	checkpoints, err := node.Checkpoints(c.Context, id)
-	if jobs.CodeOf(err) == jobs.CodeNoRoute && cl.receipt == nil { // a node of an older release
-		cl.checkpoints = []jobs.Progress{{Done: 1}, {Done: v.Iterations, Value: v.Result}}
-		return nil
-	}
 	if err != nil {
 		return err
 	}
