@@ -61,9 +61,8 @@ type Config struct {
 	Clients string `flag:"clients" validate:"oneof=own all"`
 	// DataDir holds the database; the directory is locked against other processes.
 	DataDir string `flag:"data-dir" validate:"required"`
-	// Inbox is a directory on the same disk as DataDir, or "" for none. Instead of uploading a job's output, a caller
-	// may leave it there and send the file's name. Set it only for a node on a socket that is private to the user.
-	Inbox string
+	// IsPrivate marks the node that lists one user's local runs. Set it only for a node on a socket that is private to the user.
+	IsPrivate bool
 	// Binaries is a folder with this program for other architectures, which instances
 	// download from the node: workmanager-linux-amd64, workmanager-linux-arm64.
 	Binaries string `flag:"binaries"`

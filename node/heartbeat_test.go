@@ -269,7 +269,7 @@ func TestReport_timingIsRecordedForEveryKindOfReport(t *testing.T) {
 
 func TestReport_deliveredOutputIsNotStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newNodePair(t, false, func(a, _ *Config) { a.Inbox = t.TempDir() })
+		d := newNodePair(t, false, func(a, _ *Config) { a.IsPrivate = true })
 		output := jobs.Content{Sum: sha512.Sum512([]byte("large")), Size: 1 << 40}
 		if err := startRun(d.b, "nap~b", 1).report(0, client.OwnReport{Delivered: &jobs.Content{Sum: output.Sum, Size: 5}}); jobs.CodeOf(err) != jobs.CodeInvalid {
 			t.Errorf("within the limit of a shared node: %v", err)
@@ -297,7 +297,7 @@ func TestReport_deliveredOutputIsNotStored(t *testing.T) {
 func TestLocalJob_keepsItsCommandAndIsNotRetried(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := newNodePair(t, false, func(a, _ *Config) { a.Inbox = t.TempDir() })
+		d := newNodePair(t, false, func(a, _ *Config) { a.IsPrivate = true })
 		r, ctx := startRun(d.a, "nap~1", 2), t.Context()
 		id := r.owned[0].ID
 		if err := r.report(0, client.OwnReport{Err: io.EOF}); err != nil {

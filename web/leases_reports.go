@@ -2,7 +2,6 @@ package web
 
 import (
 	"bytes"
-	"context"
 	"net/http"
 
 	"workmanager/jobs"
@@ -98,7 +97,6 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 		parsed = append(parsed, l)
 	}
 
-	s.adoptFiles(r.Context(), parsed)
 	var reports []jobs.TaskReport
 	for _, l := range parsed {
 		if l.err == nil {
@@ -145,28 +143,8 @@ func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error 
 
 type reportLine struct {
 	jobs.TaskReport
-	file string // name of the output file in the node's inbox
 	line int64
 	err  error
-}
-
-// adoptFiles takes over the output files that a local run has put in the node's inbox directory. A
-// single call lets the store hash the files in parallel.
-func (s *leaseServer) adoptFiles(ctx context.Context, lines []reportLine) {
-	var named []*reportLine
-	var names []string
-	for i, l := range lines {
-		if l.file != "" {
-			named, names = append(named, &lines[i]), append(names, l.file)
-		}
-	}
-	if len(names) == 0 {
-		return
-	}
-	outputs, errs := s.tasks.Adopt(ctx, names)
-	for i, l := range named {
-		l.Output, l.err = outputs[i], errs[i]
-	}
 }
 
 // readReport parses a line into t and stores its inline output, if any.
@@ -178,7 +156,7 @@ func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) er
 	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr, Start: in.Start}
 
 	fields := 0
-	for _, isSet := range []bool{in.Output != nil, in.File != "", in.Delivered != nil, in.Back, in.Error != "", in.Start} {
+	for _, isSet := range []bool{in.Output != nil, in.Delivered != nil, in.Back, in.Error != "", in.Start} {
 		if isSet {
 			fields++
 		}
@@ -200,7 +178,7 @@ func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) er
 	if in.Delivered != nil {
 		t.Output, err = deliveredOf(in.Delivered)
 	}
-	if t.file = in.File; in.Output != nil {
+	if in.Output != nil {
 		if t.Output, err = s.tasks.ReceiveOutput(r.Context(), in.Lease, bytes.NewReader(*in.Output)); err != nil {
 			err = s.tasks.RefuseOutput(r.Context(), in.Lease, int64(len(*in.Output)), err)
 		}

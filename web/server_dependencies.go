@@ -120,10 +120,6 @@ type Tasks interface {
 	// Hold returns a reference, which the caller must release, to a blob that the caller uploaded or
 	// has attached to a job. Missing blobs and other clients' blobs both yield jobs.CodeNotUploaded.
 	Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error)
-	// Adopt moves the named files from the node's inbox into the store without copying. Only a
-	// private node has an inbox. For each name, Adopt returns an error or an upload that the caller
-	// must release.
-	Adopt(ctx context.Context, names []string) ([]jobs.Upload, []error)
 	// Submit commits the jobs and returns an outcome for each. It does not release the inputs.
 	Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error)
 	// Reschedule moves the start of a delayed job to at, and returns one outcome. A zero or past time

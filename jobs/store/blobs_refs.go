@@ -71,22 +71,6 @@ func (s *Blobs) checkUpload(p space.Purpose) error {
 	return s.Disk().Full
 }
 
-// AdoptFiles is Upload for outputs in local files that the store may take over without copying. It returns
-// an upload or an error for each name.
-func (s *Blobs) AdoptFiles(ctx context.Context, names []string, max int64) ([]jobs.Upload, []error) {
-	uploads := make([]jobs.Upload, len(names))
-	if err := s.checkUpload(space.Output); err != nil {
-		return uploads, slices.Repeat([]error{err}, len(names))
-	}
-	held, errs := s.files.Adopt(ctx, names, max)
-	for i, h := range held {
-		if h != nil {
-			uploads[i] = &Upload{h}
-		}
-	}
-	return uploads, errs
-}
-
 const (
 	addRefSQL       = `INSERT OR ROLLBACK INTO names (sum, owner, n, role, size) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO NOTHING`
 	dropRefSQL      = `DELETE FROM names WHERE sum = ? AND owner = ? AND n = ? AND role = ?`

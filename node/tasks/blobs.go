@@ -20,7 +20,6 @@ type Blobs struct {
 	commit   *commit.Committer
 	pair     *peersync.Engine
 	maxBytes int64
-	inbox    string
 	now      func() time.Time
 	log      *slog.Logger
 }
@@ -33,7 +32,6 @@ func newBlobs(cfg *Config) *Blobs {
 		commit:   cfg.Commit,
 		pair:     cfg.Commit.Pair,
 		maxBytes: cfg.Max,
-		inbox:    cfg.Inbox,
 		now:      cfg.Now,
 		log:      cfg.Log,
 	}

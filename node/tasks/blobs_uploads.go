@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"path/filepath"
-	"slices"
 
 	"workmanager/jobs"
 	"workmanager/jobs/content"
@@ -48,19 +46,6 @@ func asUpload(u *store.Upload, err error) (jobs.Upload, error) {
 		return nil, err
 	}
 	return u, nil
-}
-
-// Adopt moves outputs into the store from the inbox, a directory shared with "workmanager run" on this machine.
-func (b *Blobs) Adopt(ctx context.Context, names []string) ([]jobs.Upload, []error) {
-	paths := make([]string, len(names))
-	for i, name := range names {
-		if b.inbox == "" || name != filepath.Base(name) || !filepath.IsLocal(name) {
-			err := jobs.Invalid("body", "file", "value_error.const", "this node does not accept outputs by file name: send the output itself")
-			return make([]jobs.Upload, len(names)), slices.Repeat([]error{err}, len(names))
-		}
-		paths[i] = filepath.Join(b.inbox, name)
-	}
-	return b.blobs.AdoptFiles(ctx, paths, b.maxBytes)
 }
 
 // Keep retains an upload for the sender's later jobs. See web.Tasks.

@@ -16,7 +16,7 @@ func startFleet(t *testing.T, runs jobs.FleetRuns) *fixture {
 	f := start(t)
 	f.close()
 	f.runs = runs
-	f.open("")
+	f.open(false)
 	return f
 }
 

@@ -45,7 +45,7 @@ func (f *fixture) wantSlots(what, want string) {
 func (f *fixture) restartAfter(outage time.Duration) {
 	f.close()
 	f.pass(outage)
-	f.open("")
+	f.open(false)
 }
 
 func (f *fixture) scheduleProblem() string {

@@ -61,7 +61,7 @@ func newDispatcher(cfg *Config, catalog *Catalog, workers *Workers, peer *peerVi
 		pair:      cfg.Commit.Pair,
 		roster:    cfg.Workers,
 		maxBytes:  cfg.Max,
-		isPrivate: cfg.Inbox != "",
+		isPrivate: cfg.IsPrivate,
 		now:       cfg.Now,
 		log:       cfg.Log,
 		stopping:  make(chan struct{}),

@@ -3,8 +3,6 @@ package tasks_test
 import (
 	"context"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -168,21 +166,4 @@ func TestExchange_sendsOnlyAChangedListOfWorkers(t *testing.T) {
 	a.pass(time.Hour)
 	a.step()
 	exchange("the workers have gone", 0, 0)
-}
-
-func TestAdopt_takesFilesFromTheInboxOnly(t *testing.T) {
-	f := start(t)
-	inbox := filepath.Join(f.dir, "inbox")
-	jobstest.Check(t, os.Mkdir(inbox, 0o700))
-	jobstest.Check(t, os.WriteFile(filepath.Join(inbox, "out"), []byte("abc"), 0o600))
-	_, errs := f.Adopt(t.Context(), []string{"out"})
-	f.want("without an inbox", code(errs[0]), jobs.CodeInvalid)
-	f.close()
-	f.open(inbox)
-	_, errs = f.Adopt(t.Context(), []string{"../inbox/out"})
-	f.want("a path", code(errs[0]), jobs.CodeInvalid)
-	uploads, errs := f.Adopt(t.Context(), []string{"out"})
-	jobstest.Check(t, errs[0])
-	defer uploads[0].Release()
-	f.want("size", uploads[0].Content().Size, int64(3))
 }

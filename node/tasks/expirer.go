@@ -74,9 +74,9 @@ func newExpirer(cfg *Config) *expirer {
 	e := &expirer{leases: cfg.Store.Leases, now: cfg.Now, lag: cfg.Commit.Pair.Lag, log: cfg.Log, mustResume: true}
 	e.freezes.last = cfg.Now()
 	e.freezes.threshold = cmp.Or(cfg.FreezeThreshold, freezeThreshold)
-	// The time before the start counts as an outage, except at a private node (one with an Inbox). A private node
+	// The time before the start counts as an outage, except at a private node. A private node
 	// restarts only when the next command needs it, so no worker has tried to renew a lease meanwhile.
-	if cfg.Inbox == "" {
+	if !cfg.IsPrivate {
 		e.outage = store.UnboundedOutage
 	}
 	return e

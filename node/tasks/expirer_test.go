@@ -60,7 +60,7 @@ func TestStep_absenceGivesAFullPeriod(t *testing.T) {
 			f.pass(c.away)
 			if c.restarts {
 				f.close()
-				f.open(map[bool]string{true: t.TempDir()}[c.isPrivate])
+				f.open(c.isPrivate)
 			}
 			f.expectReadyAfter(l, c.want)
 		})
@@ -108,7 +108,7 @@ func TestStep_deadlinesUseElapsedTime(t *testing.T) {
 			fail(f, l)
 			f.close()
 			f.pass(-time.Hour)
-			f.open("")
+			f.open(false)
 		}, time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -29,7 +29,7 @@ type Runs struct {
 func newRuns(cfg *Config) *Runs {
 	// A private node lives inside a command's process, so the runs that held leases before its start may have ended. Those
 	// leases count as abandoned unless their run still sends heartbeats.
-	if cfg.Inbox != "" {
+	if cfg.IsPrivate {
 		cfg.Store.Browser.Heartbeats().AbandonBefore(cfg.Now())
 	}
 	return &Runs{

@@ -53,7 +53,7 @@ func (f *fixture) pass(d time.Duration) {
 func start(t *testing.T) *fixture {
 	t.Helper()
 	f := &fixture{t: t, dir: t.TempDir(), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
-	f.open("")
+	f.open(false)
 	t.Cleanup(f.close)
 	return f
 }
@@ -64,11 +64,11 @@ func (f *fixture) close() {
 	}
 }
 
-// open starts the node, as a private one if it has an inbox.
-func (f *fixture) open(inbox string) {
+// open starts the node.
+func (f *fixture) open(isPrivate bool) {
 	f.t.Helper()
 	f.use(taskstest.Open(f.t, f.dir, store.Options{Now: f.clock, Limits: f.limits}, tasks.Config{
-		Inbox: inbox, Retention: 30 * 24 * time.Hour, FleetRuns: f.runs, HasClient: func(name string) bool { return name == "web" },
+		IsPrivate: isPrivate, Retention: 30 * 24 * time.Hour, FleetRuns: f.runs, HasClient: func(name string) bool { return name == "web" },
 	}))
 }
 

@@ -232,7 +232,6 @@ type Renewal struct {
 type WorkReport struct {
 	Lease  string  `json:"lease"`
 	Output *[]byte `json:"output,omitempty"` // base64; "" is an empty output
-	File   string  `json:"file,omitempty"`   // name of the output file in the node's inbox; see web.Tasks.Adopt
 	Type   string  `json:"type,omitempty"`   // media type of the output
 	Error  string  `json:"error,omitempty"`
 	Final  bool    `json:"final,omitempty"`  // fail without retrying

@@ -114,8 +114,7 @@ type OwnReport struct {
 	Lease  *Lease
 	Output []byte
 	Type   string // media type of the output, if known
-	File   string // instead of Output: the name of the output file in the inbox, a directory shared with a private node
-	// Delivered, instead of Output or File, describes an output that the client has already written
+	// Delivered, instead of Output, describes an output that the client has already written
 	// to its destination. The node keeps no copy. A shared node accepts this only for an output above its size limit.
 	Delivered *jobs.Content
 	Stderr    []byte
@@ -156,7 +155,7 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 			}
 		} else if d := r.Delivered; d != nil {
 			in.Delivered = &api.DeliveredOutput{SHA512: d.Sum.String(), Bytes: d.Size}
-		} else if in.File = r.File; r.File == "" {
+		} else {
 			out := append([]byte{}, r.Output...) // never nil, so that an empty output is encoded as "" and not as null
 			in.Output = &out
 		}

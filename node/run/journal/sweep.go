@@ -18,8 +18,8 @@ const (
 	leftoverGracePeriod = time.Hour
 )
 
-// InboxName is the directory through which runs of earlier releases pass outputs to the private node.
-const InboxName = "outputs"
+// inboxName is the directory through which runs of 0.2.0 and 0.3.0 passed outputs to the private node.
+const inboxName = "outputs"
 
 const (
 	// sweptName is the file that each sweep touches.
@@ -55,7 +55,7 @@ func Sweep(state string, now time.Time, addedBytes int64) {
 		sweepScope(state, scope, now)
 	}
 	removeOld(state, now, outputPrefix, "workmanager-"+outputPrefix, StagingPrefix)
-	removeOld(filepath.Join(state, InboxName), now.Add(-outputRetention), "") // a suspended process of an earlier release may need them much later
+	removeOld(filepath.Join(state, inboxName), now.Add(-outputRetention), "")
 }
 
 func modTime(path string) time.Time { return time.Unix(0, Stat(path).Mtime) }

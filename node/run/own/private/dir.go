@@ -57,9 +57,6 @@ func HasDatabase(dir string) bool {
 	return err == nil
 }
 
-// Inbox returns the directory through which runs of earlier releases pass outputs to the node.
-func Inbox(dir string) string { return filepath.Join(dir, journal.InboxName) }
-
 // readLock returns the ID of the process that last hosted the node, or 0 if unknown.
 func readLock(dir string) int {
 	text, _ := os.ReadFile(filepath.Join(dir, lockName))

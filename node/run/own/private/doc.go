@@ -10,7 +10,6 @@
 // In addition to the journals, the state directory holds:
 //
 //	node/     the node's data directory
-//	outputs/  the inbox, through which runs of earlier releases pass large outputs to the node
 //	socket    the node's socket
 //	owners/   a record for each process that uses the node
 //

@@ -224,10 +224,8 @@ func (n *Node) prepare() (err error) {
 	if err := journal.CheckFormat(n.cfg.Dir); err != nil {
 		return err
 	}
-	for _, dir := range []string{n.owner.dir, Inbox(n.cfg.Dir)} {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return err
-		}
+	if err := os.MkdirAll(n.owner.dir, 0o700); err != nil {
+		return err
 	}
 
 	if n.socket == "" {
@@ -240,7 +238,8 @@ func (n *Node) prepare() (err error) {
 // host starts the node in this process, or returns node.ErrInUse if another process has the lock.
 func (n *Node) host() error {
 	cfg := node.Default()
-	cfg.Name, cfg.DataDir, cfg.Listen, cfg.Inbox = "own", filepath.Join(n.cfg.Dir, dataName), "unix:"+n.socket, Inbox(n.cfg.Dir)
+	cfg.Name, cfg.DataDir, cfg.Listen = "own", filepath.Join(n.cfg.Dir, dataName), "unix:"+n.socket
+	cfg.IsPrivate = true
 	cfg.Workers, cfg.CacheEntries, cfg.AuditRate = 0, 0, 0
 	cfg.Limits.InputBytes = n.cfg.MaxOutput
 
