@@ -21,8 +21,7 @@ type peerState struct {
 	decision   *sharedDecision // see Scheduler.leaderDecision
 	recordedAt time.Time       // sharedDecision.At of the last decision that was logged
 
-	leadsWithoutHandlers bool // the peer runs 0.4.0 or older, or has --fleet-runs programs
-	leadsWithoutRollouts bool
+	leadsWithoutHandlers bool // the peer has --fleet-runs programs
 }
 
 // updateLeadership reports whether this node leads. The leader is the live node that yields to no other, once that has

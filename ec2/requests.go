@@ -58,8 +58,6 @@ func (s *Scheduler) CheckRollouts() error {
 	defer s.mu.Unlock()
 	switch {
 	case s.leading || s.peer.isUnreachable:
-	case s.peer.leadsWithoutRollouts:
-		return jobs.Errorf(jobs.CodeConflict, "the other node leads the fleet, and its release cannot wait for a rollout: upgrade it")
 	case s.peer.leadsWithoutHandlers:
 		return jobs.Errorf(jobs.CodeConflict, "the other node leads the fleet and launches nothing for handlers: start it with --fleet-runs %s", s.cfg.Runs)
 	}

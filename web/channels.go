@@ -28,9 +28,6 @@ const (
 	channelTopic = "channel"
 	// maxForwards bounds the concurrent queries of channelTopic, and so their connections and memory.
 	maxForwards = 8
-	// maxUnprobedForward is the largest argument that is sent without first trying an empty one. A peer that
-	// has no channels logs a call of over 1 MiB as malformed, and escaping makes an argument up to six times larger.
-	maxUnprobedForward = 128 << 10
 	// forwardTimeout is how long a publisher waits for the peer.
 	forwardTimeout = 500 * time.Millisecond
 )
@@ -164,8 +161,8 @@ func (s *channelServer) storeMessages(ctx context.Context, name string, messages
 	return nil
 }
 
-// forward publishes messages at the peer, even if the publisher has disconnected. A peer that is down, slow
-// or of an earlier release misses them.
+// forward publishes messages at the peer, even if the publisher has disconnected. A peer that is down or slow
+// misses them.
 func (s *channelServer) forward(ctx context.Context, messages forwardedMessages) {
 	if s.pair == nil || !s.pair.Paired() {
 		return
@@ -184,19 +181,9 @@ func (s *channelServer) forward(ctx context.Context, messages forwardedMessages)
 	if err != nil {
 		return
 	}
-	if len(arg) <= maxUnprobedForward || s.queryPeer(ctx, "{}") {
-		s.queryPeer(ctx, string(arg))
+	if body, err := s.pair.Query(ctx, channelTopic, string(arg)); err == nil {
+		_ = body.Close() // the response is empty
 	}
-}
-
-// queryPeer sends a query of channelTopic, and reports whether it succeeded.
-func (s *channelServer) queryPeer(ctx context.Context, arg string) bool {
-	body, err := s.pair.Query(ctx, channelTopic, arg)
-	if err != nil {
-		return false
-	}
-	_ = body.Close() // the response is empty
-	return true
 }
 
 // serveForwarded serves channelTopic.

@@ -255,15 +255,3 @@ func TestChannel_frozenPeerGetsFewCallsAndDelaysPublishersBriefly(t *testing.T) 
 		}
 	})
 }
-
-func TestChannel_olderPeerGetsNoCallAboveItsLimit(t *testing.T) {
-	s := newPairedServer(func(_ context.Context, arg string) (io.ReadCloser, error) {
-		if call, _ := json.Marshal(arg); len(call) > 1<<20 {
-			t.Errorf("a call of %d bytes, which the peer would log", len(call))
-		}
-		return nil, jobs.Errorf(jobs.CodeNotFound, "no such topic")
-	})
-	for _, size := range []int{1, maxUnprobedForward - 100, 200 << 10} {
-		mustPublish(t, s, "client/ci", "m", strings.Repeat("<", size))
-	}
-}

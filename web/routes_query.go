@@ -11,7 +11,7 @@ import (
 
 // Queries that several routes share.
 var (
-	kindQuery    = strict(sortAsReleased(append(optionParams(inQuery, programJob), "ack"), "name", "arg", "priority", "retries", "timeout", "cores", "memory", "arch", "ack")...)
+	kindQuery    = strict(append(optionParams(inQuery, programJob), "ack")...)
 	workQuery    = lenient("lease", "worker", "wait", "jobs", "enforce_timeout", "cores", "memory", "arch", "as")
 	listQuery    = filtered(filterParams()...).with("limit", "order", "sort", "after", idSuffixParam, "first")
 	failureQuery = filtered(filterParams("name", "q")...).with("limit")

@@ -251,7 +251,7 @@ func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
 			err = o.set(&job, v)
 		case unknown < maxUnknownParams:
 			unknown++
-			names := sortAsReleased(append(optionNames(inSchedule, programJob), "data"), "kind", "data", "args", "label")
+			names := append(optionNames(inSchedule, programJob), "data")
 			err = jobs.Invalid("body", jobs.Clip(name), "value_error.extra", "no such field; a schedule has cron, zone, catch_up, overlap, %s", joinWithAnd(names))
 		}
 		if err != nil && !wrong.add(err) {

@@ -10,7 +10,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,7 +27,6 @@ const (
 	batchInFlight    = 3               // chunks being committed at once
 	batchReadBytes   = 256 << 10       // bytes per read
 	batchIdleTimeout = 5 * time.Minute // time allowed for a line to arrive
-	batchPause       = 2 * time.Second // see batchStream.endsAtPause
 	spoolWriteBytes  = 32 << 10        // bytes per write
 )
 
@@ -102,11 +100,6 @@ type batchStream struct {
 	lineMemory   *admission.Allowance // memory for a line that is longer than batchReadBytes
 	refused      wire.RefusedGroups   // groups with a refused line; no lock: only ordered chunks use it, one at a time
 
-	// endsAtPause ends the request when its body pauses for batchPause. The Go client of an earlier release keeps
-	// the body open while it waits for replies, but behind a proxy the replies are withheld until the body ends. Ending
-	// the request breaks this deadlock, and the client sends the remaining lines in a new request.
-	endsAtPause bool
-
 	mu            sync.Mutex // guards the rest
 	changed       sync.Cond
 	openChunk     *chunk // filled by parse, not yet taken by submit
@@ -165,7 +158,6 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 	b.changed.L = &b.mu
 	b.spool = newSpool(s.spillDir, b.rc, &s.spooledBytes)
 	b.spool.isWithholding = admission.IsForwarded(r) // nginx stops forwarding a body once the response has begun
-	b.endsAtPause = b.spool.isWithholding && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
 	var stages sync.WaitGroup
 	b.startStage(&stages, "parse", b.parse)
 	for range batchInFlight {
@@ -252,7 +244,7 @@ func (b *batchStream) parse() {
 	}()
 	for {
 		isMidLine := end > start || skipping // part of a line has been read
-		n, err := b.read(buf[end:], line)
+		n, err := b.body.Read(buf[end:])
 		if !b.isAuthorized() {
 			stopErr = admission.ErrRevoked()
 			return
@@ -331,17 +323,6 @@ func (b *batchStream) parse() {
 		}
 		c = chunks.Get().(*chunk)
 	}
-}
-
-// read reads from the body. lines is the number of lines read so far.
-func (b *batchStream) read(p []byte, lines int64) (int, error) {
-	if b.endsAtPause && lines > 0 {
-		timer := time.AfterFunc(batchPause, func() {
-			b.body.Abort(jobs.Errorf(jobs.CodeUnavailable, "the batch paused for %v behind a proxy; send the rest in a new request", batchPause))
-		})
-		defer timer.Stop()
-	}
-	return b.body.Read(p)
 }
 
 // growLineBuffer returns a copy of buf of twice the size. The first call for a long line

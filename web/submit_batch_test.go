@@ -409,28 +409,25 @@ func TestBatch_silent_client(t *testing.T) {
 			c.Close() //nolint:errcheck // of a test
 		})
 	})
-	// The Go client of an earlier release keeps the body open while it waits for replies, which a proxy holds.
-	for agent, wantStatus := range map[string]int{"Go-http-client/1.1": 503, "curl/8": 408} {
-		t.Run("waits_behind_a_proxy/"+agent, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				s := (&fake{proxies: auth.Proxies{netip.MustParsePrefix("10.0.0.1/32")}}).server(t)
-				c := bubble(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					r.RemoteAddr = "10.0.0.1:1000"
-					s.ServeHTTP(w, r)
-				}))()
-				defer c.Close()
-				const line = `{"data":"aGVsbG8=","iterations":5}` + "\n"
-				fmt.Fprintf(c, "POST /v1/jobs/batch HTTP/1.1\r\nHost: localhost\r\nUser-Agent: %s\r\nX-Forwarded-For: 192.0.2.1\r\nTransfer-Encoding: chunked\r\n\r\n", agent) //nolint:errcheck // of a test
-				// The first line may be late. The clock is virtual.
-				time.Sleep(time.Minute)
-				fmt.Fprintf(c, "%x\r\n%s\r\n", len(line), line) //nolint:errcheck // of a test
-				body, _ := io.ReadAll(readResponse(t, c).Body)
-				if got := replies(t, string(body)); len(got) != 2 || got[0].Error != nil || got[1].Error.Status != wantStatus {
-					t.Errorf("got %s, want a job and then %d", body, wantStatus)
-				}
-			})
+	t.Run("waits_behind_a_proxy", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			s := (&fake{proxies: auth.Proxies{netip.MustParsePrefix("10.0.0.1/32")}}).server(t)
+			c := bubble(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				r.RemoteAddr = "10.0.0.1:1000"
+				s.ServeHTTP(w, r)
+			}))()
+			defer c.Close()
+			const line = `{"data":"aGVsbG8=","iterations":5}` + "\n"
+			fmt.Fprint(c, "POST /v1/jobs/batch HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-For: 192.0.2.1\r\nTransfer-Encoding: chunked\r\n\r\n") //nolint:errcheck // of a test
+			// The first line may be late. The clock is virtual.
+			time.Sleep(time.Minute)
+			fmt.Fprintf(c, "%x\r\n%s\r\n", len(line), line) //nolint:errcheck // of a test
+			body, _ := io.ReadAll(readResponse(t, c).Body)
+			if got := replies(t, string(body)); len(got) != 2 || got[0].Error != nil || got[1].Error.Status != 408 {
+				t.Errorf("got %s, want a job and then 408", body)
+			}
 		})
-	}
+	})
 	t.Run("takes_nothing", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := bubble(t, (&fake{}).server(t))()

@@ -131,7 +131,7 @@ func (m *jobDecoder) isProbablyInput() bool {
 func (m *jobDecoder) finish(p *problems) submission {
 	for _, name := range m.unknown {
 		p.add(jobs.Invalid("body", name, "value_error.extra", "no such field; a hash job has data, %s; a program job has data, %s",
-			joinWithAnd(optionNames(inJSON, hashJob)), strings.Join(sortAsReleased(optionNames(inJSON, programJob), "kind"), ", ")))
+			joinWithAnd(optionNames(inJSON, hashJob)), strings.Join(optionNames(inJSON, programJob), ", ")))
 	}
 	jobType := hashJob
 	if m.sub.isProgram {

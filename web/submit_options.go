@@ -105,19 +105,6 @@ func optionParams(p locationSet, t jobType) []string {
 	return names
 }
 
-// sortAsReleased sorts names by their position in released, so that error messages stay as in earlier releases. Other
-// names come last.
-func sortAsReleased(names []string, released ...string) []string {
-	rank := func(name string) int {
-		if i := slices.Index(released, name); i >= 0 {
-			return i
-		}
-		return len(released)
-	}
-	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(rank(a), rank(b)) })
-	return names
-}
-
 // These options have error messages in common.
 var (
 	timeOptions     = []string{"delay", "run_at", "max_backoff"}

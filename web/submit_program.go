@@ -18,7 +18,7 @@ import (
 
 // queryOptions are the options of a query that depend on no other, in the order in which their errors are reported.
 var queryOptions = slices.DeleteFunc(
-	sortAsReleased(optionNames(inQuery, anyJob), "iterations", "checkpoints", "args", "name", "run", "label", "output_name"),
+	optionNames(inQuery, anyJob),
 	func(name string) bool {
 		return slices.Contains(resourceOptions, name) || slices.Contains(combinedOptions, name)
 	})

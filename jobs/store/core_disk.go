@@ -98,7 +98,6 @@ func (d *diskWatch) read() Disk {
 		k.NoOutputs = errNoRoomForOutputs
 	}
 
-	// Commands up to 0.15.0 match the words before each colon; see codesOf in node/status.
 	switch {
 	case k.Ladder.Refuses(space.NewJob):
 		k.Full = jobs.Errorf(jobs.CodeDiskFull, "the disk is full: %d MiB are free and %d MiB are kept for results; free some space; reads still work",

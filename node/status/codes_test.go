@@ -70,16 +70,8 @@ func TestProblems_adviceFollowsTheCodesWhateverTheText(t *testing.T) {
 	}
 }
 
-// Commands up to 0.15.0 match these sentences, as codesOf does for a node without codes.
+// These sentences have no codes, so commands of 0.17.0 match them.
 func TestStatus_sentencesStayForReleasedCommands(t *testing.T) {
-	for name, tc := range spaceCases(t) {
-		s := tc.status
-		s.WriteProblemCode, s.SpaceWarning.Code = "", ""
-		if got := codesOf(&s); got != tc.want {
-			t.Errorf("%s: %q and %q are read as %q, want %q", name, s.WriteProblem, s.SpaceWarning.Problem, got, tc.want)
-		}
-	}
-
 	for got, want := range map[string]string{api.PausedForNow: "it cannot for now, and tries again by itself", blockedCause: "a blocked version"} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

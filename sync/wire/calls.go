@@ -26,7 +26,6 @@ const (
 	paramSenderBoot    = "me"    // the sender's boot
 	paramProto         = "proto" // "min-max"
 	paramSchema        = "schema"
-	paramMemberEpoch   = "member_epoch"
 	paramComplete      = "complete" // the sender has caught up
 	paramNow           = "now"
 	paramBoot          = "boot"      // the receiver's boot when the sender last read its feed
@@ -68,7 +67,6 @@ func EncodeRequest(q Request) url.Values {
 	v.Set(paramSenderBoot, hex.EncodeToString(q.Boot[:]))
 	v.Set(paramProto, strconv.Itoa(q.ProtoMin)+"-"+strconv.Itoa(q.ProtoMax))
 	number(paramSchema, int64(q.Schema))
-	number(paramMemberEpoch, q.MemberEpoch)
 	flag(paramComplete, q.Complete)
 	number(paramNow, max(Micros(q.Now), 0)) // a wrong clock must not cause a rejection
 
@@ -123,7 +121,6 @@ func DecodeRequest(v url.Values) (Request, error) {
 	q.Boot = p.id(paramSenderBoot)
 	q.ProtoMin, q.ProtoMax = p.versionRange(paramProto)
 	q.Schema = int(p.number(paramSchema, math.MaxInt32))
-	q.MemberEpoch = p.number(paramMemberEpoch, math.MaxInt64)
 	q.Complete = p.flag(paramComplete)
 
 	now := p.number(paramNow, math.MaxInt64)
@@ -327,23 +324,22 @@ func EncodeBody(v any) []byte {
 // floorBody is a FloorRequest or FloorReply in JSON: IDs are 32 hexadecimal digits, and the floor (the
 // retention limit) is in microseconds since the Unix epoch.
 type floorBody struct {
-	Node        string `json:"node"`
-	Cluster     string `json:"cluster"`
-	Store       string `json:"store"`
-	Boot        string `json:"boot"`
-	ProtoMin    int    `json:"proto_min"`
-	ProtoMax    int    `json:"proto_max"`
-	Schema      int    `json:"schema"`
-	MemberEpoch int64  `json:"member_epoch"`
-	Floor       int64  `json:"floor"`
-	Head        int64  `json:"head"`
+	Node     string `json:"node"`
+	Cluster  string `json:"cluster"`
+	Store    string `json:"store"`
+	Boot     string `json:"boot"`
+	ProtoMin int    `json:"proto_min"`
+	ProtoMax int    `json:"proto_max"`
+	Schema   int    `json:"schema"`
+	Floor    int64  `json:"floor"`
+	Head     int64  `json:"head"`
 }
 
 // EncodeFloorRequest returns f as the body of POST /peer/gc.
 func EncodeFloorRequest(f FloorRequest) []byte {
 	return EncodeBody(floorBody{
 		Node: f.Node, Cluster: f.Cluster, Store: hex.EncodeToString(f.Store[:]), Boot: hex.EncodeToString(f.Boot[:]),
-		ProtoMin: f.ProtoMin, ProtoMax: f.ProtoMax, Schema: f.Schema, MemberEpoch: f.MemberEpoch,
+		ProtoMin: f.ProtoMin, ProtoMax: f.ProtoMax, Schema: f.Schema,
 		Floor: Micros(f.Floor), Head: int64(f.Head),
 	})
 }
@@ -358,7 +354,7 @@ func DecodeFloorRequest(r io.Reader) (FloorRequest, error) {
 
 	f := FloorRequest{
 		Identity: Identity{Node: b.Node, Cluster: b.Cluster, ProtoMin: b.ProtoMin, ProtoMax: b.ProtoMax,
-			Schema: b.Schema, MemberEpoch: b.MemberEpoch},
+			Schema: b.Schema},
 		Head: jobs.LSeq(b.Head),
 	}
 

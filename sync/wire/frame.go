@@ -178,13 +178,13 @@ func readError(err error, got, want int) error {
 const (
 	helloProtoMin = 1 + iota
 	helloProtoMax
-	helloFeatures
+	_ // features, up to 0.17.0
 	helloSchema
 	helloCluster
 	helloNode
 	helloStore
 	helloBoot
-	helloMemberEpoch
+	_ // member_epoch, up to 0.17.0
 	helloHead
 	helloFloor
 	helloPromise
@@ -219,9 +219,9 @@ const (
 )
 
 var helloNames = []string{
-	helloProtoMin: "proto_min", helloProtoMax: "proto_max", helloFeatures: "features", helloSchema: "schema",
+	helloProtoMin: "proto_min", helloProtoMax: "proto_max", helloSchema: "schema",
 	helloCluster: "cluster_id", helloNode: "node", helloStore: "store_id", helloBoot: "boot_id",
-	helloMemberEpoch: "member_epoch", helloHead: "head", helloFloor: "gc_floor", helloPromise: "gc_promise",
+	helloHead: "head", helloFloor: "gc_floor", helloPromise: "gc_promise",
 	helloNow: "now", helloReset: "reset", helloLiveFrom: "live_from", helloComplete: "complete",
 	helloWaiting: "waiting", helloRemaining: "remaining", helloLeased: "leased", helloFreeLanes: "free_lanes",
 	helloWorkers: "workers", helloFleet: "fleet", helloRate: "rate", helloDone: "done", helloArriving: "arriving", helloIncoming: "incoming",
@@ -236,13 +236,11 @@ func AppendHello(b []byte, h *Hello) []byte {
 	b, start := beginFrame(b, KindHello)
 	b = appendUint(b, helloProtoMin, uint64(h.ProtoMin))
 	b = appendUint(b, helloProtoMax, uint64(h.ProtoMax))
-	b = appendUint(b, helloFeatures, h.Features)
 	b = appendUint(b, helloSchema, uint64(h.Schema))
 	b = appendBytes(b, helloCluster, h.Cluster)
 	b = appendBytes(b, helloNode, h.Node)
 	b = appendBytes(b, helloStore, h.Store[:])
 	b = appendBytes(b, helloBoot, h.Boot[:])
-	b = appendUint(b, helloMemberEpoch, uint64(h.MemberEpoch))
 	b = appendUint(b, helloHead, uint64(h.Head))
 	b = appendTime(b, helloFloor, h.Floor)
 	b = appendTime(b, helloPromise, h.Promise)
@@ -264,8 +262,6 @@ func DecodeHello(payload []byte) (Hello, error) {
 			h.ProtoMin, err = readNumber[int](val, math.MaxInt32)
 		case helloProtoMax:
 			h.ProtoMax, err = readNumber[int](val, math.MaxInt32)
-		case helloFeatures:
-			h.Features, err = readNumber[uint64](val, math.MaxUint64)
 		case helloSchema:
 			h.Schema, err = readNumber[int](val, math.MaxInt32)
 		case helloCluster:
@@ -276,8 +272,6 @@ func DecodeHello(payload []byte) (Hello, error) {
 			err = readFixed(h.Store[:], val)
 		case helloBoot:
 			err = readFixed(h.Boot[:], val)
-		case helloMemberEpoch:
-			h.MemberEpoch, err = readNumber[int64](val, math.MaxInt64)
 		case helloHead:
 			h.Head, err = readNumber[jobs.LSeq](val, math.MaxInt64)
 		case helloFloor:
@@ -330,8 +324,6 @@ func (i *Identity) check(store, boot string) error {
 		return fmt.Errorf("proto: invalid version range %d-%d", i.ProtoMin, i.ProtoMax)
 	case i.Schema < 0 || i.Schema > math.MaxInt32:
 		return fmt.Errorf("schema: invalid version %d", i.Schema)
-	case i.MemberEpoch < 0:
-		return fmt.Errorf("member_epoch: %d is negative", i.MemberEpoch)
 	}
 	return nil
 }

@@ -156,7 +156,6 @@ func TestImpossibleMessagesAreRefused(t *testing.T) {
 		{"hello: boot_id: ", hello(func(h *Hello) { h.Boot = jobs.ID{} })},
 		{"hello: proto: ", hello(func(h *Hello) { h.ProtoMin = 3 })},
 		{"hello: proto: ", hello(func(h *Hello) { h.ProtoMin = 0 })},
-		{"hello: member_epoch: ", hello(func(h *Hello) { h.MemberEpoch = -1 })},
 		{"hello: schema: ", hello(func(h *Hello) { h.Schema = -1 })},
 		{"hello: head: ", hello(func(h *Hello) { h.Head = -1 })},
 		{"hello: live_from: ", hello(func(h *Hello) { h.LiveFrom = h.Head + 1 })},

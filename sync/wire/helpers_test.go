@@ -37,11 +37,11 @@ func wireValue(n byte) (v jobs.Value) {
 
 func wireIdentity() Identity {
 	return Identity{Node: "a", Cluster: "prod", Store: wireID(0x10), Boot: wireID(0x20),
-		ProtoMin: 1, ProtoMax: 2, Schema: 3, MemberEpoch: 4}
+		ProtoMin: 1, ProtoMax: 2, Schema: 3}
 }
 
 func wireHello() Hello {
-	return Hello{Identity: wireIdentity(), Features: 1<<63 | 5, Head: 123456, Floor: wireEpoch.Add(-30 * 24 * time.Hour),
+	return Hello{Identity: wireIdentity(), Head: 123456, Floor: wireEpoch.Add(-30 * 24 * time.Hour),
 		Promise: wireEpoch.Add(-29 * 24 * time.Hour), Now: wireEpoch, Reset: true, LiveFrom: 123456, Complete: true, Load: wireLoad()}
 }
 

@@ -22,14 +22,13 @@ const (
 
 // Identity identifies a node in every request and reply.
 type Identity struct {
-	Node        string
-	Cluster     string
-	Store       jobs.ID // identifies the database file
-	Boot        jobs.ID // identifies this start of the process
-	ProtoMin    int
-	ProtoMax    int
-	Schema      int
-	MemberEpoch int64 // unused: nodes send 0, and only check that it is not negative
+	Node     string
+	Cluster  string
+	Store    jobs.ID // identifies the database file
+	Boot     jobs.ID // identifies this start of the process
+	ProtoMin int
+	ProtoMax int
+	Schema   int
 }
 
 // Request is a request for the changes after a cursor: GET /peer/changes. A request confirms that the rows
@@ -67,7 +66,6 @@ func (q *Request) Confirmed() jobs.Cursor {
 // Hello opens the reply to a request.
 type Hello struct {
 	Identity
-	Features uint64 // unused: nodes send 0, and ignore it
 	Head     jobs.LSeq
 	Floor    time.Time
 	Promise  time.Time // the sender creates no more rows older than this; see FloorRequest

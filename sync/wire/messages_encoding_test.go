@@ -194,7 +194,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 			load.WorkerHashes = append(make([]uint32, maxWorkerHashes/n-1), rng.Uint32())
 		}
 		live := jobs.LSeq(num())
-		hello := Hello{Identity: wireIdentity(), Features: rng.Uint64(), Head: live + jobs.LSeq(rng.Int64N(int64(math.MaxInt64-live))),
+		hello := Hello{Identity: wireIdentity(), Head: live + jobs.LSeq(rng.Int64N(int64(math.MaxInt64-live))),
 			Floor: at(), Promise: at(), Now: at(), Reset: rng.IntN(2) == 0, LiveFrom: live, Complete: rng.IntN(2) == 0, Load: load}
 		if got, _, err := decodeAny(oneFrame(t, AppendHello(nil, &hello))); err != nil || !reflect.DeepEqual(got, hello) {
 			t.Fatalf("hello: got %+v, %v\nwant %+v", got, err, hello)
@@ -336,24 +336,23 @@ func TestRequestRoundTrip(t *testing.T) {
 		t.Errorf("wait -1 s, a clock before 1970: wait %v, now %v, %v, want none", got.Wait, got.Now, err)
 	}
 	for name, values := range map[string][]string{
-		paramNode:        {"", strings.Repeat("n", 64)},
-		paramCluster:     {strings.Repeat("n", 253)},
-		paramStore:       {"", "1234", strings.Repeat("g", 32), strings.Repeat("0", 32)},
-		paramSenderBoot:  {"", "1234", strings.Repeat("g", 32), strings.Repeat("0", 32)},
-		paramProto:       {"", "1", "-", "1-", "-1", "0-1", "2-1", "1-2-3", "1--2", "+1-2", "1-99999999999"},
-		paramSchema:      {"", "-1", "x", "99999999999"},
-		paramMemberEpoch: {"", "-1", "1.5", "9223372036854775808"},
-		paramComplete:    {"", "true", "2", "-1"},
-		paramNow:         {"", "-1", "9223372036854775807"},
-		paramBoot:        {"", "zz"},
-		paramAt:          {"", "-1", "+1", " 1", "0x1", "1e3", "31", "18446744073709551616"},
-		paramSeenHead:    {"", "-1"},
-		paramBackAt:      {"", "-1", "10"},
-		paramBackTo:      {"", "-1", "31"},
-		paramUnlisted:    {"", "yes"},
-		paramWait:        {"", "-1", "1s"},
-		paramRows:        {"", "-1"},
-		paramBytes:       {"", "-1"},
+		paramNode:       {"", strings.Repeat("n", 64)},
+		paramCluster:    {strings.Repeat("n", 253)},
+		paramStore:      {"", "1234", strings.Repeat("g", 32), strings.Repeat("0", 32)},
+		paramSenderBoot: {"", "1234", strings.Repeat("g", 32), strings.Repeat("0", 32)},
+		paramProto:      {"", "1", "-", "1-", "-1", "0-1", "2-1", "1-2-3", "1--2", "+1-2", "1-99999999999"},
+		paramSchema:     {"", "-1", "x", "99999999999"},
+		paramComplete:   {"", "true", "2", "-1"},
+		paramNow:        {"", "-1", "9223372036854775807"},
+		paramBoot:       {"", "zz"},
+		paramAt:         {"", "-1", "+1", " 1", "0x1", "1e3", "31", "18446744073709551616"},
+		paramSeenHead:   {"", "-1"},
+		paramBackAt:     {"", "-1", "10"},
+		paramBackTo:     {"", "-1", "31"},
+		paramUnlisted:   {"", "yes"},
+		paramWait:       {"", "-1", "1s"},
+		paramRows:       {"", "-1"},
+		paramBytes:      {"", "-1"},
 	} {
 		bad := [][]string{{"1", "1"}}
 		for _, s := range values {
@@ -397,7 +396,6 @@ func TestBodies(t *testing.T) {
 		{`"head":4611686018427387905`, `"head":1e30`, "head"},
 		{`"floor":`, `"floor":-`, "floor"},
 		{`"floor":`, `"floor":999`, "floor"},
-		{`"member_epoch":`, `"member_epoch":-`, "member_epoch"},
 		{`"schema":`, `"schema":-`, "schema"},
 		{`"proto_min":1`, `"proto_min":0`, "proto"},
 		{`"proto_max":2`, `"proto_max":0`, "proto"},

@@ -20,9 +20,7 @@ import (
 // A work directory is locked while its process lives. On NFS and Lustre only the same mount of the same kernel sees
 // that lock, so the directory's name records which processes can rely on the lock; see workDirOwner.
 const (
-	workDirPrefix = "workmanager-jobs-"
-	// legacyPrefix is the prefix used by earlier releases, which delete every such directory that seems unlocked.
-	legacyPrefix   = "workmanager-worker-"
+	workDirPrefix  = "workmanager-jobs-"
 	unlockedPrefix = "workmanager-new-" // prefix of a directory that is not locked yet
 
 	// A directory in use is touched every touchInterval. Another process that cannot see the directory's lock deletes
@@ -112,15 +110,14 @@ func keepTouching(dir string) (stop func()) {
 func (o workDirOwner) removeAbandoned(root string) {
 	entries, _ := os.ReadDir(root) // the next worker tries again
 	for _, e := range entries {
-		isLegacy := o == localOwner && strings.HasPrefix(e.Name(), legacyPrefix)
-		if !isLegacy && !strings.HasPrefix(e.Name(), o.host) {
+		if !strings.HasPrefix(e.Name(), o.host) {
 			continue
 		}
 		dir, err := openDir(filepath.Join(root, e.Name()))
 		if err != nil {
 			continue
 		}
-		if isAbandoned(dir, isLegacy || strings.HasPrefix(e.Name(), o.lock)) {
+		if isAbandoned(dir, strings.HasPrefix(e.Name(), o.lock)) {
 			_ = os.RemoveAll(dir.Name()) // the next worker tries again
 		}
 		_ = dir.Close()

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,9 +33,6 @@ func TestMakeWorkDir_deletesOnlyKilledWorkersDirectories(t *testing.T) {
 	if left, _ := os.ReadDir(root); len(left) != 1 || isDeleted(first) {
 		t.Errorf("left: %v, want %q alone", left, first)
 	}
-	if strings.HasPrefix(filepath.Base(first), legacyPrefix) {
-		t.Errorf("a released worker on another host would delete %s", first)
-	}
 }
 
 // No directory here is locked, which is how a live directory looks from another machine.
@@ -54,11 +50,9 @@ func TestRemoveAbandoned_trustsOnlyVisibleLocks(t *testing.T) {
 		{"another host", self, networkOwner("h2", "boot 2").lock, old, false},
 		{"another machine with this name", self, networkOwner("h1", "boot 2").lock, touchInterval, false},
 		{"own, before a reboot", self, networkOwner("h1", "boot 0").lock, old, true},
-		{"a release on any host", self, legacyPrefix, old, false},
 		{"the NFS server's", self, localOwner.lock, old, false},
 		{"an NFS client's", localOwner, self.lock, old, false},
 		{"own disk", localOwner, localOwner.lock, 0, true},
-		{"a release on the own disk", localOwner, legacyPrefix, 0, true},
 	} {
 		root := t.TempDir()
 		dir := filepath.Join(root, c.prefix+"1")

@@ -102,15 +102,14 @@ func TestCheckNodes_skipsGossipWithoutKey(t *testing.T) {
 }
 
 func TestCheckStatus_fixDependsOnWriteProblem(t *testing.T) {
-	for name, tc := range map[string]struct{ why, refused, next string }{
-		"disk":               {"the disk is full: 1 MiB are free", "", "free disk space"},
-		"limit":              {"the database has reached its limit", "", "free disk space"},
-		"blobs":              {"open content/tmp: permission denied", "", "check that the node's disk responds"},
-		"disk_of_a_stranger": {"the disk is full: 1 MiB are free", "cluster: the nodes are of two pairs", "free disk space"},
-		"twin":               {"another node named b runs at h:1", "twin: another node named b runs at h:1", "stop one of the two"},
+	for name, tc := range map[string]struct{ code, next string }{
+		"disk":  {"disk_full", "free disk space"},
+		"limit": {"database_full", "free disk space"},
+		"blobs": {"storage_fails", "check that the node's disk responds"},
+		"twin":  {"duplicate_name", "stop one of the two"},
 	} {
 		d := &doctor{}
-		d.checkStatus(api.Status{Node: "b", WriteProblem: tc.why, Peer: api.PeerStatus{Session: "down", Refused: tc.refused}})
+		d.checkStatus(api.Status{Node: "b", WriteProblemCode: tc.code, Peer: api.PeerStatus{Session: "down"}})
 		if got := d.findings[0]; got.Check != "database" || got.State != Fail || !strings.HasPrefix(got.Next, tc.next) {
 			t.Errorf("%s: %+v, want the fix %q", name, got, tc.next)
 		}

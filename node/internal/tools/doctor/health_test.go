@@ -22,9 +22,11 @@ func TestCheckHealth(t *testing.T) {
 		code   int
 		want   string
 	}{
-		"healthy":           {func(*api.Status) {}, 2, HealthOK, "node a, 3 jobs queued, 0 leased, 2 cores for hash jobs"},
-		"alone_by_choice":   {func(s *api.Status) { s.Peer = api.PeerStatus{Session: "none"} }, 1, HealthOK, ""},
-		"disk_full":         {func(s *api.Status) { s.Writable, s.WriteProblem = false, "the disk is full" }, 1, HealthCritical, "new jobs are refused: the disk is full"},
+		"healthy":         {func(*api.Status) {}, 2, HealthOK, "node a, 3 jobs queued, 0 leased, 2 cores for hash jobs"},
+		"alone_by_choice": {func(s *api.Status) { s.Peer = api.PeerStatus{Session: "none"} }, 1, HealthOK, ""},
+		"disk_full": {func(s *api.Status) {
+			s.Writable, s.WriteProblem, s.WriteProblemCode = false, "the disk is full", "disk_full"
+		}, 1, HealthCritical, "new jobs are refused: the disk is full"},
 		"alarm":             {func(s *api.Status) { s.Alarms = 1 }, 1, HealthCritical, "1 conflicting value detected"},
 		"damaged":           {func(s *api.Status) { s.Peer.Compare.Alarms = 2 }, 1, HealthCritical, "2 rows damaged"},
 		"no_worker":         {func(s *api.Status) { s.Workers = 0 }, 1, HealthCritical, "3 hash jobs and no hash worker"},
