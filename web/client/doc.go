@@ -32,6 +32,11 @@
 // times. Unless Task.Unique is set, a job carries an Idempotency-Key, so a retry
 // never creates a second job. If no node can be reached, the error is
 // [ErrUnreachable].
+//
+// # Compatibility
+//
+// Functions that are marked as unsupported, and the types that only they use,
+// are exported for the workmanager command. They may change in any release.
 package client
 
 // This map of files is for contributors, so it is not part of the package comment.

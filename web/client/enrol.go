@@ -175,6 +175,8 @@ func (c *Client) dropCredential() {
 
 // Enrol obtains a credential for Worker, authenticated by Token or Instance. Other
 // methods enrol automatically.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (c *Client) Enrol(ctx context.Context) (api.EnrolResponse, error) {
 	path, req := enrolPath, any(api.EnrolRequest{Name: c.Worker})
 	if c.Instance != nil {

@@ -44,6 +44,8 @@ type pollRefusal struct {
 }
 
 // HandlerNodes returns the HandlerNodes of the enrolled worker that uses c.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (c *Client) HandlerNodes() *HandlerNodes {
 	c.init()
 	h := &HandlerNodes{worker: c, refusals: map[string]pollRefusal{}, removed: map[string]bool{}}

@@ -30,6 +30,8 @@ func (l *Lease) Keep(ctx context.Context, lost func()) {
 
 // SetTiming records the program's start and duration for the next report. By default an attempt lasts
 // from the lease to the report.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (l *Lease) SetTiming(start time.Time, d time.Duration) {
 	if l.l.timing = nil; !start.IsZero() {
 		l.l.timing = &jobs.Timing{Wait: start.Sub(l.l.receivedAt), Duration: d}
@@ -37,13 +39,19 @@ func (l *Lease) SetTiming(start time.Time, d time.Duration) {
 }
 
 // SetUsage records the program's resource usage and host for the next report.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (l *Lease) SetUsage(u jobs.Usage) { l.l.usage = u }
 
 // SetMediaType records the media type of the output for Complete.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (l *Lease) SetMediaType(mediaType string) { l.l.mediaType = mediaType }
 
 // SetUnstarted records that no handler or program has seen the job. If the lease is then released, it does not
 // count towards Leased.Attempt.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (l *Lease) SetUnstarted() { l.l.isUnstarted = true }
 
 // Complete uploads the job's output and stderr. The nodes keep the tail of stderr.

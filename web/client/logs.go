@@ -16,6 +16,8 @@ func (c *Client) Logs(ctx context.Context, id jobs.ID, cursor string) (api.JobLo
 }
 
 // UploadLog sends a part of a job's live log. Heartbeat responses list the jobs whose logs are wanted.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (c *Client) UploadLog(ctx context.Context, up api.LogUpload) (api.LogReceipt, error) {
 	return postJSON[api.LogReceipt](ctx, c, "/v1/runs/logs", up)
 }
@@ -24,6 +26,8 @@ func (c *Client) UploadLog(ctx context.Context, up api.LogUpload) (api.LogReceip
 func (l *Lease) IsWatched() bool { return l.l.isWatched.Load() }
 
 // UploadLog sends a part of the live log of a watched job.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (l *Lease) UploadLog(ctx context.Context, up api.LeaseLog) (api.LogReceipt, error) {
 	receipt, err := postJSON[api.LogReceipt](ctx, l.l.c, l.l.path+"/log", up)
 	l.l.isWatched.Store(receipt.Watched)

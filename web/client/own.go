@@ -23,6 +23,8 @@ import (
 // SubmitOwn is like Submit, but also leases the job to the submitter under the given worker name. The
 // lease is nil if the job has already ended or is leased to another worker. The lease expires after
 // ttl unless renewed; see Keep. The node refuses a job that has a group or starts later.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (c *Client) SubmitOwn(ctx context.Context, t Task, worker string, ttl time.Duration) (jobs.View, *Lease, error) {
 	job, head, err := c.submitTask(ctx, t, url.Values{"lease": {ttl.String()}, "worker": {worker}})
 	if err != nil {
@@ -32,6 +34,8 @@ func (c *Client) SubmitOwn(ctx context.Context, t Task, worker string, ttl time.
 }
 
 // LeaseOwn leases a previously submitted job. The lease is nil if the job is not available.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (c *Client) LeaseOwn(ctx context.Context, id jobs.ID, worker string, ttl time.Duration) (jobs.View, *Lease, error) {
 	r := request{method: http.MethodPost, path: "/v1/jobs/" + id.String() + "/lease", query: url.Values{"lease": {ttl.String()}, "worker": {worker}}}
 	job, head, err := fetchJSONWithHeader[api.Job](ctx, c, r)
@@ -64,6 +68,8 @@ const MaxOwnBatch = 1000
 
 // SubmitOwnBatch is like SubmitOwn for many small jobs in one request. If ttl is 0, the jobs are submitted but not leased.
 // Each task must have a key. The inputs are read into memory. If any task requires jobs.AckBoth, it applies to all tasks.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string, ttl time.Duration) ([]Owned, error) {
 	fromContext := c.contextHeaders(ctx)
 	batch = slices.Clone(batch)
@@ -129,6 +135,8 @@ const maxUsageHeader = 4 << 10
 
 // ReportOwn reports the results of many jobs with small outputs, usually in a single request. The result has an
 // error per job, which is nil if the nodes accepted the report or the lease was lost.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, error) {
 	timings, usages := make(wire.Timings, len(reports)), make(wire.Usages, len(reports))
 	unstarted := make(wire.Unstarted, len(reports))

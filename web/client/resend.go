@@ -24,6 +24,8 @@ func IsTemporary(err error) bool {
 // SendOutput is SendReport for a job's output. onRefusal, unless nil, is called whenever the nodes have
 // no space for the output. If that lasts for jobs.MaxOutputWait, the error wraps jobs.ErrOutputWait, and
 // the caller should fail the job.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func SendOutput(ctx context.Context, send func() error, onRefusal func(error)) error {
 	err := resend(ctx, send, func(refusal error) {
 		if onRefusal != nil && jobs.IsNoRoom(refusal) {
@@ -38,6 +40,8 @@ func SendOutput(ctx context.Context, send func() error, onRefusal func(error)) e
 
 // SendReport calls send, and retries for up to jobs.MaxOutputWait while the refusal is temporary. The
 // caller must keep renewing the lease. If ctx ends between retries, SendReport returns the context's cause.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func SendReport(ctx context.Context, send func() error) error {
 	return resend(ctx, send, func(error) {})
 }

@@ -32,8 +32,6 @@ type WorkOptions struct {
 	// Own restricts the worker to jobs that this client submitted, on nodes that require tokens. Set
 	// Own if the worker runs whatever command the submitter chose.
 	Own bool
-	// Deprecated: Unconfined has no effect, since registered programs run only in a sandbox.
-	Unconfined string
 	// EnforceTimeout makes the nodes fail an attempt that exceeds the job's timeout, even if the worker has
 	// died. They always do so for Take. Work needs no help from the nodes, since it reports a timeout itself.
 	EnforceTimeout bool
