@@ -171,7 +171,7 @@ import { inspect, types } from "node:util";
  * @property {number} changed
  * @property {number} skipped
  * @property {string} [why] Why the first skipped job was skipped.
- * @property {number} [would_change] Set by a dry run, unless the node is of an earlier release.
+ * @property {number} [would_change] Set by a dry run.
  */
 
 /** @typedef {Record<Job["state"], number>} Counts The number of jobs in each state. */
@@ -184,7 +184,7 @@ import { inspect, types } from "node:util";
  * @property {string} kind
  * @property {string} name
  * @property {number} attempt The number of this attempt, from 1. Snoozes and interrupted runs count.
- * @property {number} [retriesLeft] How often the job can be retried after this attempt. Absent if the node is of an earlier release.
+ * @property {number} [retriesLeft] How often the job can be retried after this attempt. Absent if the node does not report it.
  * @property {string} [group] Absent if the job has none, or belongs to another client.
  * @property {string} [label] Absent if the job has none, or belongs to another client.
  * @property {Record<string, string>} headers Empty if the job has none.
@@ -595,31 +595,18 @@ function signedSeconds(delay) {
   }
 }
 
-/** @type {Set<string>} The warnings of optionSeconds. */
-const loggedFallbacks = new Set();
-
 /**
- * Returns the seconds of an option that the client itself applies. They may be negative or infinite.
- *
- * For an invalid value, it warns once and returns fallback, since release 0.14.0 checked none and could run jobs.
- * It throws only where that release failed too: if a request needs the value, and that converts to no number.
+ * Returns the seconds of an option that the client itself applies, or throws. They may be negative or infinite.
  * @param {string} name
  * @param {Duration} value
- * @param {{fallback: number, warn: (message: string) => void, isSent?: boolean}} options
  * @returns {number}
  */
-function optionSeconds(name, value, { fallback, warn, isSent = false }) {
-  if (value === null) return value; // as in earlier releases: 0, or for a lease the node's default
+function optionSeconds(name, value) {
+  if (value === null) return value; // 0, or for a lease the node's default
 
   const seconds = typeof value === "string" ? signedSeconds(value) : value;
   if (typeof seconds === "number" && !Number.isNaN(seconds)) return seconds;
-
-  const problem = `invalid ${name} ${inspect(value)}; give seconds, or a string such as "10m"`;
-  if (isSent && Number.isNaN(Number(value))) throw new RangeError(problem);
-
-  if (!loggedFallbacks.has(problem)) warn(`${problem}; using ${fallback === Infinity ? "no limit" : `${fallback} s`}`);
-  loggedFallbacks.add(problem);
-  return fallback;
+  throw new RangeError(`invalid ${name} ${inspect(value)}; give seconds, or a string such as "10m"`);
 }
 
 /**
@@ -1916,7 +1903,7 @@ function parseProblem(status, text) {
 }
 
 /**
- * Reads a file in UTF-8 or UTF-16, with or without a byte order mark. It follows Text in jobs/text.go.
+ * Reads a file in UTF-8 or UTF-16, with or without a byte order mark.
  * @param {string} path
  */
 function readText(path) {
@@ -2504,9 +2491,8 @@ const TIMED_OUT = "timed out after"; // how the error of a timeout begins, also 
 
 /**
  * @param {any[]} args The arguments of work, in either form.
- * @param {{warn: (message: string) => void, holdsLeases: boolean}} client
  */
-function workerConfig(args, { warn, holdsLeases }) {
+function workerConfig(args) {
   const isSingle = typeof args[0] !== "object" || args[0] === null;
   if (isSingle) checkKind(args[0]);
   const handlers = handlerMap(isSingle ? { [args[0]]: args[1] } : args[0]);
@@ -2522,11 +2508,11 @@ function workerConfig(args, { warn, holdsLeases }) {
     throw new RangeError(`concurrency must be an integer of at least 1, not ${inspect(concurrency)}`);
   }
   const defaultName = `${hostname().slice(0, 80)}-${process.pid}`.replace(/[^!-~]/g, "_");
-  const leaseSeconds = optionSeconds("lease", lease, { fallback: 30, warn, isSent: holdsLeases });
+  const leaseSeconds = optionSeconds("lease", lease);
   const settings = { concurrency, lease: leaseSeconds, name: name || defaultName };
-  // In a handler, this has the worker's settings, as in earlier releases.
+  // In a handler, this has the worker's settings.
   for (const [kind, handler] of handlers) handlers.set(kind, handler.bind({ kind, handler, ...settings }));
-  const shutdown = { shutdownTimeout: optionSeconds("shutdownTimeout", shutdownTimeout, { fallback: 25, warn }), signal, signals };
+  const shutdown = { shutdownTimeout: optionSeconds("shutdownTimeout", shutdownTimeout), signal, signals };
   return { handlers, ...settings, ...shutdown, onError, context: captureContext() };
 }
 
@@ -3616,7 +3602,6 @@ const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
 const JOB_STATES = ["queued", "leased", "completed", "failed", "cancelled"];
 const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
 const WAITING_STATES = [...DELAYED_STATES, "held"]; // of queued jobs; only filters have them
-const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earlier release refuses a new filter
 
 /**
  * The methods by which the actions, jobs and count reach the jobs. FakeClient has its own.
@@ -3655,7 +3640,7 @@ export class Client {
    */
   constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
     rejectUnknown(unknown);
-    retryFor = optionSeconds("retryFor", retryFor, { fallback: Number.isNaN(retryFor) ? Infinity : 30, warn });
+    retryFor = optionSeconds("retryFor", retryFor);
     nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
     const urls = [nodes].flat().flatMap(splitNodes);
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
@@ -3714,7 +3699,7 @@ export class Client {
    */
   async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
     rejectUnknown(unknown);
-    timeout = optionSeconds("timeout", timeout, { fallback: Infinity, warn: this.#transport.warn, isSent: true });
+    timeout = optionSeconds("timeout", timeout);
 
     const deadline = now() + timeout;
     let warnAt = now() + SLOW_WAIT;
@@ -4056,7 +4041,7 @@ export class Client {
    */
   /** @param {any[]} args */
   async work(...args) {
-    const config = workerConfig(args, { warn: this.#transport.warn, holdsLeases: !isHandlerProcess() });
+    const config = workerConfig(args);
     const socket = takeHandlerSocket();
     if (socket) await new HandlerProcess(socket, config, this.#transport.warn).run();
     else await new Worker(this.#transport, config).run();
@@ -4124,16 +4109,13 @@ class NodeAccess {
 }
 
 /**
- * Returns the response to a request with a filter. It throws if the node, being of an earlier release, did not apply it.
+ * Returns the response to a request with a filter. It throws if the node ignores it, as one up to 0.6.0 may.
  * @param {FilterParams} params
  * @param {Promise<any>} request
  */
 async function confirmFilter(params, request) {
   const newNames = Object.keys(params).filter((name) => name === "group" || (name === "state" && WAITING_STATES.includes(params.state)));
-  const response = await request.catch((error) => {
-    if (newNames.length === 0 || !UNKNOWN_FILTER.test(error?.message)) throw error;
-    return {};
-  });
+  const response = await request;
   const ignored = newNames.find((name) => !response.filters?.includes(name));
   if (!ignored) return response;
   const what = ignored === "state" ? `the state ${params.state}` : ignored;
@@ -4309,7 +4291,7 @@ export class FakeClient extends Client {
    * @type {Client<Kinds>["work"]}
    */
   work = async (/** @type {any[]} */ ...args) => {
-    const { handlers, onError } = workerConfig(args, { warn: warnOnStderr, holdsLeases: false });
+    const { handlers, onError } = workerConfig(args);
     for (const [kind, handler] of handlers) {
       this.#handlers.set(kind, handler);
       this.#onError.set(kind, onError);
@@ -4327,7 +4309,7 @@ export class FakeClient extends Client {
    * @type {Client["wait"]}
    */
   async wait(job, options = {}) {
-    optionSeconds("timeout", options.timeout ?? Infinity, { fallback: Infinity, warn: warnOnStderr });
+    optionSeconds("timeout", options.timeout ?? Infinity);
     options.signal?.throwIfAborted();
     const entry = this.#find(job);
     while (!entry.job.finished_at) {

@@ -7,13 +7,12 @@ import re
 import socket
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
-from functools import partial
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import workmanager
 from kombu import serialization
-from kombu.exceptions import KombuError, OperationalError
+from kombu.exceptions import OperationalError
 
 from . import channels, clients, control
 from .channels import Payload
@@ -37,9 +36,7 @@ class Inbox:
         with clients.translate_errors():
             try:
                 self.payloads.extend(filter(self._accepts, self.reader.poll(wait)))
-            except workmanager.Error as error:
-                if not isinstance(error, workmanager.Unavailable) and not channels.is_unsupported(error):
-                    raise
+            except workmanager.Unavailable:
                 time.sleep(min(wait, channels.PAUSE))
 
 
@@ -68,8 +65,7 @@ def send_command(message: Payload, exchange: str) -> None:
     content_type = message["content-type"]
     command = _decode(message, content_type)
     method = command["method"]
-    # This comes before the broadcast: a worker that is listed as listening by then is sure to get the ping.
-    listed, listening = control.find_workers(command) if method == "ping" else (set(), set())
+    listed = control.find_workers(command) if method == "ping" else set()
 
     reader = None
     with control.revoking(command) as revoked:
@@ -83,12 +79,11 @@ def send_command(message: Payload, exchange: str) -> None:
     if not reply_to:
         return
 
-    # The sender answers a ping for the listed workers that cannot get it.
-    answered = listed - listening if reader else listed
-    own = [{name: {"ok": "pong"}} for name in sorted(answered)]
+    # If the nodes are too busy to publish a ping, the sender answers for the listed workers.
+    own = [] if reader else [{name: {"ok": "pong"}} for name in sorted(listed)]
     if revoked and not (reader and command.get("destination")):  # the record holds without any worker
         own.append({"workmanager": {"ok": f"revoked {', '.join(revoked)}"}})
-    inbox = Inbox(reader, partial(_is_from_other, answered, content_type) if answered else bool)
+    inbox = Inbox(reader)
     inbox.payloads.extend(_encode(reply, content_type) for reply in own)
     replies[f"{reply_to['routing_key']}.{reply_to['exchange']}"] = inbox
 
@@ -106,14 +101,6 @@ def drain(consumers: Sequence[tuple[Inbox, Deliver]], timeout: float | None) -> 
                 return
         if time.monotonic() >= deadline or not any(inbox.reader for inbox, _ in consumers):
             raise socket.timeout
-
-
-def _is_from_other(names: Collection[str], content_type: str, reply: Payload) -> bool:
-    """Report whether a reply is from none of the named workers. kombu's limit counts replies, not workers."""
-    try:
-        return not any(name in names for name in _decode(reply, content_type))
-    except KombuError:  # the consumer decides whether it accepts another serializer
-        return True
 
 
 def _decode(message: Payload, content_type: str) -> Any:

@@ -24,7 +24,6 @@ log = logging.getLogger("workmanager.celery")
 
 MAX_WAIT = 5.0  # of a poll; a frozen node delays a command by this plus the client's timeout
 PAUSE = 0.5  # after a failed poll; less than the default timeout of ping
-_PAUSE_UNSUPPORTED = 30.0
 _ID_LIFETIME = 120.0  # twice as long as a node keeps a message
 _FLUSH_TIMEOUT = 5.0
 _MAX_UNSENT = 10_000  # messages of one channel
@@ -36,11 +35,6 @@ _ERRORS = (workmanager.Error, OSError, ValueError)  # that a client raises
 
 Payload = dict[str, Any]
 """The argument of kombu's virtual Message."""
-
-
-def is_unsupported(error: Exception) -> bool:
-    """Report whether a request failed because every reachable node predates channels."""
-    return isinstance(error, workmanager.Error) and error.code == "no_route"
 
 
 def publish(name: str, message: Payload, to: Sequence[str] = ()) -> None:
@@ -116,8 +110,7 @@ class Reader:
                 if not has_warned and not isinstance(error, workmanager.Unavailable):  # which the client logs
                     has_warned = True
                     log.warning("this worker gets no remote control commands for now: %s", error)
-                # A listening worker must answer as soon as the only upgraded node of a pair is back.
-                stop.wait(_PAUSE_UNSUPPORTED if is_unsupported(error) and not is_listening else PAUSE)
+                stop.wait(PAUSE)
                 continue
             if not is_listening:
                 on_listening()
@@ -161,8 +154,7 @@ class _Outbox:
             try:
                 private.request(clients.current(), "POST", _path(name), body={"messages": batch}, retry_for=0)
             except _ERRORS as error:
-                is_expected = isinstance(error, workmanager.Unavailable) or is_unsupported(error)
-                if not is_expected and not self._has_warned:
+                if not isinstance(error, workmanager.Unavailable) and not self._has_warned:
                     self._has_warned = True
                     log.warning("cannot publish events and replies: %s", error)
 

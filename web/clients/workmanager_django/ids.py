@@ -19,24 +19,24 @@ _TIMED_KEY = re.compile(
     r"(?P<time>[0-9a-f]{8}-[0-9a-f]{4})-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}(/(?P<line>[0-9]+))?", re.IGNORECASE
 )
 
-_scopes: dict[workmanager.Client, dict[str, str] | None] = {}  # None if the node is too old to report it
+_scopes: dict[workmanager.Client, dict[str, str]] = {}
 
 
 def predict(client: workmanager.Client, key: str) -> str:
-    """Return the ID that a job with a valid key will have, or "" if no node reports the scope."""
+    """Return the ID that a job with a valid key will have, or "" if no node responds."""
     try:
         scope = _scopes[client]
     except KeyError:
         try:
-            scope = _scopes[client] = private.get_status(client, _STATUS_TIMEOUT).get("key_scope")
+            scope = _scopes[client] = private.get_status(client, _STATUS_TIMEOUT)["key_scope"]
         except workmanager.Error as error:
             log.warning("a task has no ID until the commit: %s", error)
             return ""
-    return _derive(scope["cluster"], scope["owner"], key) if scope else ""
+    return _derive(scope["cluster"], scope["owner"], key)
 
 
 def verify(client: workmanager.Client, predicted: str, job: workmanager.Job) -> None:
-    """Forget the scope if a prediction was wrong or missing, as after a change of the token or an upgrade."""
+    """Forget the scope if a prediction was wrong or missing, as after a change of the token."""
     if predicted == job["id"]:
         return
     _scopes.pop(client, None)

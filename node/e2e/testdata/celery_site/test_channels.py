@@ -114,13 +114,13 @@ class Readers(unittest.TestCase):
         with mock.patch.object(private, "request", return_value=response):
             self.assertEqual(bodies(channels.Reader("c").poll(0)), ["good"])
 
-    def test_follower_waits_for_an_upgrade_and_outlasts_failures(self) -> None:
+    def test_follower_outlasts_failures(self) -> None:
         responses = [NO_ROUTE, NO_ROUTE, page(), workmanager.Unavailable("down"), NO_ROUTE, page("a")]
         seen: list[Any] = []
         stop = mock.Mock(is_set=lambda: "a" in seen, wait=seen.append)
         with mock.patch.object(private, "request", side_effect=responses), self.assertLogs(channels.log) as logs:
             channels.Reader("c")._follow(lambda each: seen.append(each["body"]), lambda: seen.append("on"), stop)
-        self.assertEqual(seen, [30, 30, "on", 0.5, 0.5, "a"])
+        self.assertEqual(seen, [0.5, 0.5, "on", 0.5, 0.5, "a"])
         self.assertEqual(len(logs.records), 1)
 
 
@@ -169,27 +169,12 @@ class Commands(unittest.TestCase):
             self.assertEqual(list(threads.map(echo, range(16))), [[{"echo@x": n}] for n in range(16)])
         self.assertEqual(broadcast.replies, {})
 
-    def test_ping_is_answered_at_once_for_an_old_worker(self) -> None:
-        with listed("old@x"):
-            self.assertEqual(app.control.ping(["old@x"], timeout=3600), [{"old@x": PONG}])
-            self.assertEqual(app.control.ping(["absent@x"], timeout=0.1), [])
-
-    def test_ping_is_answered_for_a_new_worker_only_without_channels(self) -> None:
+    def test_ping_is_answered_for_a_worker_only_without_channels(self) -> None:
         with listed("hung@x", messages.CONTROL_KIND):
             self.assertEqual(app.control.ping(["hung@x"], timeout=0.1), [])
             for error in NO_ROUTE, workmanager.Unavailable("busy", 429):
                 with failing_channels(error):
                     self.assertEqual(app.control.ping(["hung@x", "absent@x"], timeout=3600), [{"hung@x": PONG}])
-
-    def test_worker_that_was_answered_for_counts_once(self) -> None:
-        def answer_second(_: Any) -> Any:
-            support.wait_for(lambda: first.called)
-            channels.flush()
-            return PONG
-
-        first = mock.Mock(return_value=PONG)
-        with listed("both@x"), answering("both@x", ping=first), answering("new@x", ping=answer_second):
-            self.assertEqual(app.control.ping(["both@x", "new@x"], timeout=60), [{"both@x": PONG}, {"new@x": PONG}])
 
     def test_revoke_has_the_senders_reply_unless_a_worker_is_asked(self) -> None:
         own = [{"workmanager": {"ok": "revoked id"}}]

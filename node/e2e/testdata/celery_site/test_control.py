@@ -370,13 +370,15 @@ class ControlTest(unittest.TestCase):
 
     def test_worker_is_listed_for_old_senders_and_as_listening(self) -> None:
         self.start_blocking_task()
-        self.assertEqual(control.find_workers({}), ({WORKER}, {WORKER}))  # a sender of 0.7.0 answers for the first
+        self.assertEqual(control.find_workers({}), {WORKER})
+        listening = private.list_kinds(clients.current(), kind=messages.CONTROL_KIND)
+        self.assertEqual(control._workers_of(listening), {WORKER})  # or a sender of 0.17.0 answers its pings
 
     def test_probe_does_not_list_all_kinds(self) -> None:
-        support.wait_for(lambda: control.find_workers({}) == ({WORKER}, {WORKER}))
+        support.wait_for(lambda: control.find_workers({}) == {WORKER})
         for destination, lists_all in ([WORKER], False), ([WORKER, "absent"], True), (None, True):
             with mock.patch.object(private, "list_kinds", wraps=private.list_kinds) as list_kinds:
-                self.assertEqual(control.find_workers({"destination": destination}), ({WORKER}, {WORKER}))
+                self.assertEqual(control.find_workers({"destination": destination}), {WORKER})
             self.assertEqual(any("kind" not in call.kwargs for call in list_kinds.call_args_list), lists_all)
 
     def test_command_line(self) -> None:

@@ -489,12 +489,7 @@ class DurationTest(NodeTest):
                     calls[method, option] = lambda value, method=method, option=option: call(method, option, value)
         return calls
 
-    def test_each_option_takes_a_duration_and_refuses_only_what_failed_in_0_14_0(self):
-        def failed(client, option, value):
-            if isinstance(client, workmanager.FakeClient) or option == "shutdown_timeout":
-                return False
-            return not (option == "retry_for" and value is math.nan)
-
+    def test_each_option_takes_a_duration_and_refuses_other_values(self):
         for client in self.client, workmanager.FakeClient():
             options = self.options(client)
             self.assertGreaterEqual(len(options), 8)
@@ -505,19 +500,7 @@ class DurationTest(NodeTest):
                     if option != "retry_for":
                         call(None)
                     for value in "", "soon", "25 s", b"25", [25], math.nan, object():
-                        if failed(client, option, value):
-                            self.assertRaisesRegex(ValueError, f"invalid {option} ", call, value)
-                            continue
-
-                        workmanager._logged_defaults.clear()
-                        with self.assertLogs("workmanager") as logs:
-                            call(value)
-                            call(value)
-                        self.assertEqual([f"invalid {option} " in line for line in logs.output], [True])
-
-    def test_invalid_values_take_the_defaults_but_nan_retries_without_limit(self):
-        self.assertEqual(workmanager.Client(retry_for=math.nan)._transport.retry_for, math.inf)
-        self.assertEqual(workmanager._worker_timeouts("", "", holds_leases=False), (25, 30))
+                        self.assertRaisesRegex(ValueError, f"invalid {option} ", call, value)
 
     def test_meanings(self):
         values = ["1m30s", "1.5", timedelta(microseconds=1), Fraction(1, 2), -1, math.inf, True]
@@ -530,7 +513,7 @@ class DurationTest(NodeTest):
             while not any("stopping" in line for line in logs.output):
                 self.assertFalse(job.cancelled.wait(0.005))
 
-        for timeout in "1h", "3600", "", math.nan:
+        for timeout in "1h", "3600":
             job, stop = self.submit(), threading.Event()
             with self.assertLogs("workmanager") as logs:
                 self.client.work(self.kind, handler, stop=stop, shutdown_timeout=timeout, lease="1m")

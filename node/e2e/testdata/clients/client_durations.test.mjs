@@ -8,8 +8,6 @@ import { inspect } from "node:util";
 import { Client, FakeClient, Unavailable } from "../../../../web/clients/workmanager.mjs";
 import { startProxy } from "./client_helpers.mjs";
 
-const CLIENT_URL = new URL("../../../../web/clients/workmanager.mjs", import.meta.url);
-
 const direct = new Client({ warn() {} });
 
 const work = (queue, options) => queue.work("idle", () => {}, { signal: AbortSignal.abort(), signals: false, ...options });
@@ -93,63 +91,24 @@ for (const queue of [direct, new FakeClient()]) {
 }
 
 const INVALID = ["", "soon", "25 s", "+25", NaN, true, false, [], [25], { seconds: 25 }, new Date(0)];
-const NOT_NUMERIC = ["soon", "25 s", NaN, INVALID.find((value) => value.seconds)];
-
-// Release 0.14.0 failed on NOT_NUMERIC in these options of a real client, and on no value in the others.
-const SENT = ["timeout", "lease"];
 
 for (const className of ["Client", "FakeClient"]) {
   for (const [name, call] of CLIENT_OPTIONS.filter(([option]) => className === "Client" || option !== "retryFor")) {
-    test(`${className}: ${name} of ${call.name} warns once of an invalid value, unless 0.14.0 failed on it`, async (t) => {
-      const module = await import(`${CLIENT_URL}?${randomUUID()}`); // a copy that has not warned yet
-      const warnings = t.mock.method(console, "warn", () => {}).mock;
-      const queue = new module[className]();
-      const count = (prefix) => warnings.calls.filter((warning) => warning.arguments[0].includes(prefix)).length;
-
+    test(`${className}: ${name} of ${call.name} refuses an invalid value`, async () => {
+      const queue = className === "Client" ? new Client() : new FakeClient();
       for (const value of [undefined, null, Infinity, -1, 90, "90", "1.5m", "1m30s"]) await call(queue, { [name]: value });
-      assert.equal(count("invalid"), 0);
 
       for (const value of INVALID) {
         const prefix = `invalid ${name} ${inspect(value)};`;
-        if (className === "Client" && SENT.includes(name) && NOT_NUMERIC.includes(value)) {
-          await assert.rejects(call(queue, { [name]: value }), (error) => error.message.startsWith(prefix));
-          continue;
-        }
-
-        await call(queue, { [name]: value });
-        await call(queue, { [name]: value });
-        assert.equal(count(prefix), 1, prefix);
+        await assert.rejects(async () => call(queue, { [name]: value }), (error) => error.message.startsWith(prefix));
       }
     });
   }
 }
 
-test("a job runs if retryFor and shutdownTimeout come from an unset or empty variable", { concurrency: true }, async (t) => {
-  const check = (value) =>
-    t.test(inspect(value), async () => {
-      const queue = new Client({ retryFor: value, warn() {} });
-      const job = await queue.submit(randomUUID());
-      const stop = new AbortController();
-      await queue.work(job.kind, () => stop.abort(), { shutdownTimeout: value, signal: stop.signal, signals: false });
-      assert.equal((await queue.get(job)).state, "completed");
-    });
-  await Promise.all([Number(undefined), ""].map(check));
-});
-
-test("an invalid retryFor means 30 s, but NaN means no limit", { timeout: 60_000 }, async (t) => {
-  for (const [retryFor, want] of [["", "Unavailable"], [NaN, "AbortError"]]) {
-    const stop = new AbortController();
-    const { url } = await startProxy(t, { intercept: (_, response) => response.writeHead(503, { "Retry-After": "31" }).end() });
-
-    // The client warns of the outage just before it gives up or sleeps.
-    const warn = (message) => message.startsWith("invalid") || setImmediate(() => stop.abort());
-    await assert.rejects(new Client({ nodes: url, retryFor, warn }).jobs({ signal: stop.signal }).next(), { name: want });
-  }
-});
-
 test("shutdownTimeout lets a running job finish, unless it is null or not positive", { concurrency: true }, async (t) => {
   const check = (want) => (value) => t.test(inspect(value), async () => assert.equal(await stateAfterStop(value), want));
-  await Promise.all([...["25s", "25", 25, Infinity, undefined, NaN, ""].map(check("completed")), ...[0, -1, null].map(check("queued"))]);
+  await Promise.all([...["25s", "25", 25, Infinity, undefined].map(check("completed")), ...[0, -1, null].map(check("queued"))]);
 });
 
 test("wait and retryFor give up after a duration, and at once if it is null or negative", { timeout: 60_000 }, async (t) => {

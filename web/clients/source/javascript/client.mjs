@@ -8,7 +8,7 @@ import { isDue, jobPath, newKey, now, optionSeconds, segment, sleep } from "./en
 import { JobFailed, jobLabel, timeoutError, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
 import { currentParent, submitHeaders, takeFollowUp } from "./follow_ups.mjs";
-import { HandlerProcess, isHandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
+import { HandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
 import {
   filterParams,
   HeaderSource,
@@ -37,7 +37,6 @@ const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
 export const JOB_STATES = ["queued", "leased", "completed", "failed", "cancelled"];
 export const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
 export const WAITING_STATES = [...DELAYED_STATES, "held"]; // of queued jobs; only filters have them
-const UNKNOWN_FILTER = /no such field|state: \S+ is not one of/; // how an earlier release refuses a new filter
 
 /**
  * The methods by which the actions, jobs and count reach the jobs. FakeClient has its own.
@@ -76,7 +75,7 @@ export class Client {
    */
   constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
     rejectUnknown(unknown);
-    retryFor = optionSeconds("retryFor", retryFor, { fallback: Number.isNaN(retryFor) ? Infinity : 30, warn });
+    retryFor = optionSeconds("retryFor", retryFor);
     nodes ||= process.env.WORKMANAGER_NODE || "http://127.0.0.1:5000";
     const urls = [nodes].flat().flatMap(splitNodes);
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
@@ -135,7 +134,7 @@ export class Client {
    */
   async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
     rejectUnknown(unknown);
-    timeout = optionSeconds("timeout", timeout, { fallback: Infinity, warn: this.#transport.warn, isSent: true });
+    timeout = optionSeconds("timeout", timeout);
 
     const deadline = now() + timeout;
     let warnAt = now() + SLOW_WAIT;
@@ -477,7 +476,7 @@ export class Client {
    */
   /** @param {any[]} args */
   async work(...args) {
-    const config = workerConfig(args, { warn: this.#transport.warn, holdsLeases: !isHandlerProcess() });
+    const config = workerConfig(args);
     const socket = takeHandlerSocket();
     if (socket) await new HandlerProcess(socket, config, this.#transport.warn).run();
     else await new Worker(this.#transport, config).run();
@@ -545,16 +544,13 @@ class NodeAccess {
 }
 
 /**
- * Returns the response to a request with a filter. It throws if the node, being of an earlier release, did not apply it.
+ * Returns the response to a request with a filter. It throws if the node ignores it, as one up to 0.6.0 may.
  * @param {FilterParams} params
  * @param {Promise<any>} request
  */
 async function confirmFilter(params, request) {
   const newNames = Object.keys(params).filter((name) => name === "group" || (name === "state" && WAITING_STATES.includes(params.state)));
-  const response = await request.catch((error) => {
-    if (newNames.length === 0 || !UNKNOWN_FILTER.test(error?.message)) throw error;
-    return {};
-  });
+  const response = await request;
   const ignored = newNames.find((name) => !response.filters?.includes(name));
   if (!ignored) return response;
   const what = ignored === "state" ? `the state ${params.state}` : ignored;

@@ -39,31 +39,18 @@ export function signedSeconds(delay) {
   }
 }
 
-/** @type {Set<string>} The warnings of optionSeconds. */
-const loggedFallbacks = new Set();
-
 /**
- * Returns the seconds of an option that the client itself applies. They may be negative or infinite.
- *
- * For an invalid value, it warns once and returns fallback, since release 0.14.0 checked none and could run jobs.
- * It throws only where that release failed too: if a request needs the value, and that converts to no number.
+ * Returns the seconds of an option that the client itself applies, or throws. They may be negative or infinite.
  * @param {string} name
  * @param {Duration} value
- * @param {{fallback: number, warn: (message: string) => void, isSent?: boolean}} options
  * @returns {number}
  */
-export function optionSeconds(name, value, { fallback, warn, isSent = false }) {
-  if (value === null) return value; // as in earlier releases: 0, or for a lease the node's default
+export function optionSeconds(name, value) {
+  if (value === null) return value; // 0, or for a lease the node's default
 
   const seconds = typeof value === "string" ? signedSeconds(value) : value;
   if (typeof seconds === "number" && !Number.isNaN(seconds)) return seconds;
-
-  const problem = `invalid ${name} ${inspect(value)}; give seconds, or a string such as "10m"`;
-  if (isSent && Number.isNaN(Number(value))) throw new RangeError(problem);
-
-  if (!loggedFallbacks.has(problem)) warn(`${problem}; using ${fallback === Infinity ? "no limit" : `${fallback} s`}`);
-  loggedFallbacks.add(problem);
-  return fallback;
+  throw new RangeError(`invalid ${name} ${inspect(value)}; give seconds, or a string such as "10m"`);
 }
 
 /**

@@ -47,9 +47,8 @@ export const TIMED_OUT = "timed out after"; // how the error of a timeout begins
 
 /**
  * @param {any[]} args The arguments of work, in either form.
- * @param {{warn: (message: string) => void, holdsLeases: boolean}} client
  */
-export function workerConfig(args, { warn, holdsLeases }) {
+export function workerConfig(args) {
   const isSingle = typeof args[0] !== "object" || args[0] === null;
   if (isSingle) checkKind(args[0]);
   const handlers = handlerMap(isSingle ? { [args[0]]: args[1] } : args[0]);
@@ -65,11 +64,11 @@ export function workerConfig(args, { warn, holdsLeases }) {
     throw new RangeError(`concurrency must be an integer of at least 1, not ${inspect(concurrency)}`);
   }
   const defaultName = `${hostname().slice(0, 80)}-${process.pid}`.replace(/[^!-~]/g, "_");
-  const leaseSeconds = optionSeconds("lease", lease, { fallback: 30, warn, isSent: holdsLeases });
+  const leaseSeconds = optionSeconds("lease", lease);
   const settings = { concurrency, lease: leaseSeconds, name: name || defaultName };
-  // In a handler, this has the worker's settings, as in earlier releases.
+  // In a handler, this has the worker's settings.
   for (const [kind, handler] of handlers) handlers.set(kind, handler.bind({ kind, handler, ...settings }));
-  const shutdown = { shutdownTimeout: optionSeconds("shutdownTimeout", shutdownTimeout, { fallback: 25, warn }), signal, signals };
+  const shutdown = { shutdownTimeout: optionSeconds("shutdownTimeout", shutdownTimeout), signal, signals };
   return { handlers, ...settings, ...shutdown, onError, context: captureContext() };
 }
 

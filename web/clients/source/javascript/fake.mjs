@@ -213,7 +213,7 @@ export class FakeClient extends Client {
    * @type {Client<Kinds>["work"]}
    */
   work = async (/** @type {any[]} */ ...args) => {
-    const { handlers, onError } = workerConfig(args, { warn: warnOnStderr, holdsLeases: false });
+    const { handlers, onError } = workerConfig(args);
     for (const [kind, handler] of handlers) {
       this.#handlers.set(kind, handler);
       this.#onError.set(kind, onError);
@@ -231,7 +231,7 @@ export class FakeClient extends Client {
    * @type {Client["wait"]}
    */
   async wait(job, options = {}) {
-    optionSeconds("timeout", options.timeout ?? Infinity, { fallback: Infinity, warn: warnOnStderr });
+    optionSeconds("timeout", options.timeout ?? Infinity);
     options.signal?.throwIfAborted();
     const entry = this.#find(job);
     while (!entry.job.finished_at) {

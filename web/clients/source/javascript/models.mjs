@@ -140,7 +140,7 @@
  * @property {number} changed
  * @property {number} skipped
  * @property {string} [why] Why the first skipped job was skipped.
- * @property {number} [would_change] Set by a dry run, unless the node is of an earlier release.
+ * @property {number} [would_change] Set by a dry run.
  */
 
 /** @typedef {Record<Job["state"], number>} Counts The number of jobs in each state. */
@@ -153,7 +153,7 @@
  * @property {string} kind
  * @property {string} name
  * @property {number} attempt The number of this attempt, from 1. Snoozes and interrupted runs count.
- * @property {number} [retriesLeft] How often the job can be retried after this attempt. Absent if the node is of an earlier release.
+ * @property {number} [retriesLeft] How often the job can be retried after this attempt. Absent if the node does not report it.
  * @property {string} [group] Absent if the job has none, or belongs to another client.
  * @property {string} [label] Absent if the job has none, or belongs to another client.
  * @property {Record<string, string>} headers Empty if the job has none.

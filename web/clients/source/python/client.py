@@ -6,9 +6,7 @@ import contextlib
 import contextvars
 import itertools
 import math
-import numbers
 import os
-import re
 import sys
 import threading
 import time
@@ -45,7 +43,7 @@ from .execution import (
     _WorkerConfig,
 )
 from .follow_ups import _current_parent, _submit_headers, _take_follow_up
-from .handler_process import _HandlerProcess, _is_handler_process
+from .handler_process import _HandlerProcess
 from .models import Action, Counts, Duration, Filter, Job, Schedule, Submission, _HeadersFunction
 from .options import (
     _action_filter,
@@ -85,7 +83,6 @@ _ABORT_TIMEOUT = 30.0  # for a cancelled work_async; it exceeds the sum of the w
 
 _DELAYED_STATES = ("retrying", "snoozed", "scheduled")
 _WAITING_STATES = (*_DELAYED_STATES, "held")  # of queued jobs; only filters have them
-_UNKNOWN_FILTER = r"no such field|state: \S+ is not one of"  # how an earlier release refuses a new filter
 
 # Not a Sequence, which a single ID is too.
 _JobList = Union[list[str], list[Job], list[Union[Job, str]], tuple[Union[Job, str], ...], set[str], frozenset[str]]
@@ -123,7 +120,7 @@ class Client:
             tls = _tls_context(ca_file, None if ca else os.environ.get("WORKMANAGER_CA_DATA"))
         token = _trim(os.environ.get("WORKMANAGER_TOKEN", "") if token is None else token or "")
 
-        self._retry_for = _retry_seconds(retry_for)
+        self._retry_for = _to_seconds(retry_for, "retry_for")
         self._transport = _Transport(urls, tls, token, self._retry_for)
         self._urls = self._transport.urls  # for workmanager_django
         self._header_source = _HeaderSource(headers)
@@ -468,7 +465,7 @@ class Client:
         Under "workmanager worker --handlers", that worker holds the leases and handles the signals. Then
         shutdown_timeout, lease and name have no effect, and a process may call work only once.
         """
-        timeouts = _worker_timeouts(shutdown_timeout, lease, self._holds_leases())
+        timeouts = _worker_timeouts(shutdown_timeout, lease)
         config = _WorkerConfig(_handlers(kind, handler), concurrency, *timeouts, name, stop, signals)
         self._work_with(config)
 
@@ -489,7 +486,7 @@ class Client:
         Cancelling the call cancels the running handlers and releases their jobs. That takes at most 30 s,
         and further cancellations do not interrupt it.
         """
-        timeouts = _worker_timeouts(shutdown_timeout, lease, self._holds_leases())
+        timeouts = _worker_timeouts(shutdown_timeout, lease)
         config = _WorkerConfig(_handlers(kind, handler), concurrency, *timeouts, name, stop, signals)
         await self._work_async_with(config)
 
@@ -604,14 +601,9 @@ class Client:
         )
 
     def _send_filtered(self, request: _Request, params: dict[str, Any]) -> Any:
-        """Send a request with a filter. Raise Error if the node, being of an earlier release, did not apply it."""
+        """Send a request with a filter. Raise Error if the node ignores it, as one up to 0.6.0 may."""
         new = [name for name in params if name == "group" or (name == "state" and params[name] in _WAITING_STATES)]
-        try:
-            response = _decode_json(self._try_nodes(request))
-        except Error as error:
-            if not new or not re.search(_UNKNOWN_FILTER, str(error)):
-                raise
-            response = {}
+        response = _decode_json(self._try_nodes(request))
         for name in new:
             if name not in response.get("filters", ()):
                 what = f"the state {params[name]}" if name == "state" else name
@@ -630,9 +622,6 @@ class Client:
 
     def _read_output(self, job: Job) -> bytes:
         return self._request("GET", _job_path(job) + "/output")
-
-    def _holds_leases(self) -> bool:
-        return not _is_handler_process()
 
     def _work_with(self, config: _WorkerConfig) -> None:
         worker = self._new_worker(config, _ThreadRunner)
@@ -693,18 +682,11 @@ class Client:
 _SUBMIT_ARGUMENTS = frozenset(("kind", "data", *(Client.submit.__kwdefaults__ or ())))
 
 
-def _retry_seconds(retry_for: object) -> float:
-    """Return retry_for in seconds. NaN means no limit, and a handler process may send no request at all."""
-    if isinstance(retry_for, numbers.Real):
-        return _to_seconds(retry_for, "retry_for", math.inf)
-    return _to_seconds(retry_for, "retry_for", 30 if _is_handler_process() else None)
-
-
-def _worker_timeouts(shutdown_timeout: object, lease: object, holds_leases: bool) -> tuple[float, float]:
-    """Return both in seconds. Release 0.14.0 accepted None for either in a handler process and in FakeClient."""
+def _worker_timeouts(shutdown_timeout: object, lease: object) -> tuple[float, float]:
+    """Return both in seconds. None means no limit for the first, and the default for the second."""
     return (
-        math.inf if shutdown_timeout is None else _to_seconds(shutdown_timeout, "shutdown_timeout", 25),
-        30 if lease is None else _to_seconds(lease, "lease", None if holds_leases else 30),
+        math.inf if shutdown_timeout is None else _to_seconds(shutdown_timeout, "shutdown_timeout"),
+        30 if lease is None else _to_seconds(lease, "lease"),
     )
 
 

@@ -14,7 +14,6 @@ from datetime import datetime, timedelta
 from typing import Any
 from urllib.parse import quote
 
-from .errors import log
 from .models import Duration, Job
 
 _UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
@@ -69,31 +68,13 @@ def _parse_delay(delay: Duration, name: str = "delay") -> float:
     return sum(float(count) * _UNITS[unit] for count, unit in re.findall(term, text))
 
 
-_logged_defaults: set[str] = set()  # the warnings of _to_seconds
-
-
-def _to_seconds(value: object, name: str, default: float | None = None) -> float:
-    """Return the seconds of a duration that the client measures itself. They may be negative or infinite.
-
-    For an invalid value, warn once and return default, or without one raise ValueError. Callers give a default
-    wherever release 0.14.0, which checked none of these values, could run a job.
-    """
+def _to_seconds(value: object, name: str) -> float:
+    """Return the seconds, perhaps negative or infinite, of a duration that the client measures, or raise ValueError."""
     if isinstance(value, timedelta):
         return value.total_seconds()
     if isinstance(value, numbers.Real) and not math.isnan(value):
         return float(value)
-
-    try:
-        return _parse_delay(str(value), name)
-    except ValueError as error:
-        if default is None:
-            raise
-        warning = f"{error}; using " + ("no limit" if default == math.inf else f"{default:g} s")
-
-    if warning not in _logged_defaults:
-        _logged_defaults.add(warning)
-        log.warning("%s", warning)
-    return default
+    return _parse_delay(str(value), name)
 
 
 def _new_key() -> str:

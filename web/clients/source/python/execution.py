@@ -67,7 +67,7 @@ class Attempt:
     """Set when the handler should return. Its result is then discarded."""
     kind: str = ""
     retries_left: int | None = None
-    """How often the job can be retried after this attempt. None if the node is of an earlier release."""
+    """How often the job can be retried after this attempt. None if the node does not report it."""
     group: str = ""
     """Empty if the job has none, or belongs to another client."""
     label: str = ""

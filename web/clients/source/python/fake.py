@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 from .awaiting import _wait_or_abort
 from .batching import _SubmitCall
 from .client import _DELAYED_STATES, _WAITING_STATES, Client
-from .encoding import _new_key, _parse_delay, _to_seconds
+from .encoding import _new_key, _parse_delay
 from .errors import Error, Snooze, _invalid
 from .execution import (
     _MAX_RETRY_DELAY,
@@ -116,7 +116,7 @@ class FakeClient(Client):
 
     def wait(self, job: Job | str, timeout: Duration | None = None) -> Job:
         """Run the job, after those that its group has before it. If it does not end, raise TimeoutError at once."""
-        self._new_wait(job, timeout)  # warns of an invalid timeout
+        _Wait(self._transport, job, timeout)  # refuses an invalid timeout
         entry = self._find(job)
         candidates = self._groups.get(entry.job.get("group"), [entry])
         while "finished_at" not in entry.job and (call := self._lease(candidates, self._handlers)):
@@ -419,12 +419,6 @@ class FakeClient(Client):
         self._handlers.update(config.handlers)
         self.drain()
 
-    def _holds_leases(self) -> bool:
-        return False
-
-    def _new_wait(self, job: Job | str, timeout: Duration | None) -> _Wait:
-        return _Wait(self._transport, job, None if timeout is None else _to_seconds(timeout, "timeout", math.inf))
-
     async def _work_async_with(self, config: _WorkerConfig) -> None:
         self._handlers.update(config.handlers)
         for call in self._due_calls(self._handlers):
@@ -446,7 +440,7 @@ class FakeClient(Client):
         """Like wait, but run the handlers on the caller's loop. The timeout applies to those that others run."""
         import asyncio
 
-        wait, entry = self._new_wait(job, timeout), self._find(job)
+        wait, entry = _Wait(self._transport, job, timeout), self._find(job)
         candidates = self._groups.get(entry.job.get("group"), [entry])
         while "finished_at" not in entry.job:
             if call := self._lease(candidates, self._handlers):

@@ -146,7 +146,7 @@ class Action(TypedDict):
     why: str
     """Why the first skipped job was skipped."""
     would_change: int | None
-    """Set by a dry run, unless the node is of an earlier release."""
+    """Set by a dry run."""
 
 
 class Counts(TypedDict):
