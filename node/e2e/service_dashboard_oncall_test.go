@@ -172,15 +172,6 @@ func TestDashboard_findsWhatBlocksAGroup(t *testing.T) {
 	m.click("Cancel 2 jobs")
 	m.says("#notice", "2 jobs cancelled.")
 	m.awaitTotals("order=newest", api.Totals{Queued: 3, Cancelled: 2})
-
-	// A node of an earlier release ignores the parameter.
-	m.do(chromedp.Evaluate[chromedp.Void](`{
-		const send = fetch;
-		window.fetch = (path, options) => send(path.replace("group=", "_="), options);
-	}`))
-	m.open("#/jobs?" + group)
-	m.says("#list", "cannot filter by group")
-	m.lacks("#list", "ungrouped", "paid")
 }
 
 func TestDashboard_showsAndRunsAFailingSchedule(t *testing.T) {

@@ -113,7 +113,6 @@ ensure_keys() {
 			sed -n "s/^.*\"$role\": *\"\\([^\"]*\\)\".*/\\1/p" "$tmp/made" >"$state/keys.new/$role.token"
 			[ -s "$state/keys.new/$role.token" ] || failed "workmanager init created no $role token"
 		done
-		sed -n 's/^.*"fingerprint": *"\([^"]*\)".*/\1/p' "$tmp/made" >"$state/keys.new/fingerprint" # earlier releases read it
 		say "$hosts" >"$state/keys.new/hosts"
 		rm -f "$state/keys.new/client.env" # it names this folder
 		mv "$state/keys.new" "$state/keys"
@@ -350,8 +349,7 @@ has_settled() {
 	ask "$1" fleet ls -o json </dev/null >"$tmp/fleet" || return 1
 	paused=$(json_string paused "$tmp/fleet")
 	if grep -q '"launch_blocked": *true' "$tmp/fleet"; then return 1; fi
-	# A node of 0.7.0 or older has the sentence, but not the field.
-	case $paused in *'lacks what a launch needs'* | *RequestLimitExceeded* | *Throttling*) return 1 ;; esac
+	case $paused in *RequestLimitExceeded* | *Throttling*) return 1 ;; esac
 	grep -q '"seen_at"' "$tmp/fleet"
 }
 

@@ -3,7 +3,7 @@ import { html } from "./lib/preact-htm.js";
 import { count, plain, plural } from "./format.js";
 import { call, changed, isPrivate, state } from "./store.js";
 import { query, refresh } from "./data.js";
-import { checkConfirmed, describeFilter, summaryFilter } from "./filters.js";
+import { describeFilter, summaryFilter } from "./filters.js";
 import { Ask } from "./parts.js";
 
 let question = null, notice = null;
@@ -110,8 +110,6 @@ export async function confirmAction(action, target, known = [], then) {
     const owners = await describeOwners(action, target, known);
     if (!isLatest()) return;
 
-    const refusal = checkConfirmed(target.filter ?? {}, plan);
-    if (refusal) throw new Error(refusal);
     if (plan.would_change === 0 && !plan.runs) {
       notify(`Nothing to do: 0 of ${plural(plan.jobs, "job")} would change.`, "warn");
       then?.();

@@ -40,9 +40,8 @@ async function findIDs(text) {
   if (idPattern.test(text)) return [text];
   const suffix = /^(?:…|\.{3})?([0-9a-f]{8})$/.exec(text)?.[1];
   if (!suffix) return [];
-  const path = "v1/jobs?id_suffix=" + suffix;
-  const { jobs } = await call("GET", path + "&first=true").catch(() => call("GET", path)); // 0.9.0 refuses first
-  return jobs.map((j) => j.id).filter((id) => id.endsWith(suffix)); // an older node ignores the parameter
+  const { jobs } = await call("GET", "v1/jobs?first=true&id_suffix=" + suffix);
+  return jobs.map((j) => j.id);
 }
 
 function Search() {
@@ -116,8 +115,7 @@ const draw = () => render(html`<${App} />`, root);
 
 /** Shows the page for the current URL. */
 function route() {
-  const hash = { "#fleet": "#/machines", "#failures": "#/jobs?state=failed" }[location.hash] ?? location.hash; // old bookmarks
-  let [, page = "", name = "", params] = /^#\/([^/?]*)\/?([^?]*)(.*)/.exec(hash) ?? [];
+  let [, page = "", name = "", params] = /^#\/([^/?]*)\/?([^?]*)(.*)/.exec(location.hash) ?? [];
   try {
     name = decodeURIComponent(name);
   } catch {

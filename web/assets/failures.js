@@ -25,12 +25,9 @@ const variants = {
   retrying: { id: "retries", title: "Retrying", action: "reschedule", button: (n) => `Run ${n} now…` },
 };
 
-/**
- * Returns a cause for each error and kind, most frequent first. The same error in two kinds seldom has one fix.
- * An earlier release has no counts by kind, so each of its errors is one cause, with kinds in place of kind.
- */
+/** Returns a cause for each error and kind, most frequent first. The same error in two kinds seldom has one fix. */
 function causesOf(failures) {
-  const causes = failures.flatMap((f) => (f.by_kind ?? [f]).map((k) => ({ ...k, error_key: f.error_key })));
+  const causes = failures.flatMap((f) => f.by_kind.map((k) => ({ ...k, error_key: f.error_key })));
   return causes.sort((a, b) => b.jobs - a.jobs);
 }
 
@@ -45,11 +42,10 @@ function abridge(error) {
 /** atLeast is "+" if the count is a lower bound. */
 function Cause({ cause, filter, atLeast }) {
   const { action, button } = variants[filter.state];
-  const own = { ...filter, kind: cause.kind ?? filter.kind, error_key: [cause.error_key] };
+  const own = { ...filter, kind: cause.kind, error_key: [cause.error_key] };
   const n = count(cause.jobs) + atLeast;
-  const kinds = cause.kind ?? cause.kinds.join(", ");
-  const subject = `${plain(uncolour(cause.error_key))} in ${kinds}`;
-  const facts = ["Kind " + kinds, exit.exec(cause.error_key)?.[1], "last at " + when(cause.last_at)];
+  const subject = `${plain(uncolour(cause.error_key))} in ${cause.kind}`;
+  const facts = ["Kind " + cause.kind, exit.exec(cause.error_key)?.[1], "last at " + when(cause.last_at)];
   const example = cause.example_error !== cause.error_key && cause.example_error;
   return html`<li><span class=${"n " + filter.state}>${n}</span>
     <div><p class="name">${errorText(abridge(cause.error_key))}</p>

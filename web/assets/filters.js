@@ -62,21 +62,7 @@ export function failureFilter(filter) {
 }
 
 /**
- * Returns an error message if a node has ignored a part of the filter, or else "". A node of an
- * earlier release does so, and it serves the later pages of a list that was started there.
- * @param {Filter} filter
- * @param {{filters?: string[]}} response
- */
-export function checkConfirmed(filter, response) {
-  const applied = response.filters ?? [];
-  const refuse = (/** @type {string} */ what) => `The node runs an earlier release, which cannot filter by ${what}; upgrade both nodes.`;
-  if (filter.group && !applied.includes("group")) return refuse("group");
-  if (selectsDelayed(filter) && !applied.includes("state")) return refuse("the state " + filter.state);
-  return "";
-}
-
-/**
- * Is useData for a route that takes a filter. It returns no data if the node has not confirmed the filter.
+ * Is useData for a route that takes a filter.
  * @param {string | false | undefined} route
  * @param {Filter} filter
  * @param {object} params the other query parameters
@@ -84,9 +70,7 @@ export function checkConfirmed(filter, response) {
  * @returns {[any, string | undefined]}
  */
 export function useFiltered(route, filter, params, interval) {
-  const [data, error] = useData(route && route + query({ ...filter, ...params }), interval);
-  const refusal = data && checkConfirmed(filter, data);
-  return refusal ? [null, refusal] : [data, error];
+  return useData(route && route + query({ ...filter, ...params }), interval);
 }
 
 /**

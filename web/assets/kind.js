@@ -95,7 +95,7 @@ function defaultTexts(limit) {
 }
 
 /**
- * Returns the members that change a kind's defaults. It omits the unchanged ones, which an older node would refuse.
+ * Returns the members that change a kind's defaults. It omits the unchanged ones, since a node of 0.17.0 refuses them all.
  * @param {Defaults} limit
  * @param {Record<string, string>} texts
  */
@@ -120,7 +120,7 @@ function LimitForm({ url, limit }) {
       setError(`Invalid number of jobs "${concurrency}"; give a whole number, or nothing for no limit.`);
       return;
     }
-    const wanted = { concurrency: Number(concurrency), rate: rate.trim(), fair: fair || undefined }; // an older node refuses the field "fair"
+    const wanted = { concurrency: Number(concurrency), rate: rate.trim(), fair: fair || undefined };
     const changes = changedDefaults(limit, defaults);
     try {
       await call("PUT", url, { ...wanted, ...changes });

@@ -56,8 +56,8 @@ function Announcement({ headline, topic }) {
   return html`<p class="hidden" id="forecast-live" aria-live="polite">${text}</p>`;
 }
 
-/** Reports whether the forecast is about a pause. Up to 0.15.0, only its text shows that. */
-export const isPaused = (s) => s?.pauses && (s.forecast.paused ?? s.forecast.text.startsWith("Paused"));
+/** Reports whether the forecast is about a pause. */
+export const isPaused = (s) => s?.pauses && s.forecast.paused;
 
 /** A line below the headline. */
 const Warning = ({ children }) => html`<p class="say"><span class="warn" aria-hidden="true">▲</span> ${children}</p>`;

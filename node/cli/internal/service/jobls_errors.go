@@ -83,7 +83,7 @@ func printFailures(stdout io.Writer, format string, failures []api.Failure) erro
 	var rows [][]any
 	hasExamples := false
 	for _, failure := range failures {
-		for _, k := range kindsOfFailure(&failure) {
+		for _, k := range failure.ByKind {
 			place := map[string]string{api.VerdictFiles: "several workers", api.VerdictMachine: "only " + strings.Join(k.Workers, ", ")}[k.Verdict]
 			example := exampleOf(failure.ErrorKey, &k)
 			hasExamples = hasExamples || example != ""
@@ -104,20 +104,10 @@ func printFailures(stdout io.Writer, format string, failures []api.Failure) erro
 	return printFitted(stdout, head, rows)
 }
 
-// exampleOf returns a real error with the given key, or "" if it equals the key. A node of an earlier release has only
-// the error's quoted values.
+// exampleOf returns a real error with the given key, or "" if it equals the key.
 func exampleOf(errorKey string, k *api.KindFailure) string {
 	if k.ExampleError == errorKey {
 		return ""
 	}
-	return cmp.Or(k.ExampleError, k.Example)
-}
-
-// kindsOfFailure returns a failure's job counts by kind. A node of an earlier release does not count by kind, so the result
-// is then one entry for all kinds.
-func kindsOfFailure(f *api.Failure) []api.KindFailure {
-	if len(f.ByKind) > 0 {
-		return f.ByKind
-	}
-	return []api.KindFailure{{Kind: strings.Join(f.Kinds, ", "), Jobs: f.Jobs, Example: f.Example, Workers: f.Workers, LastAt: f.LastAt, Verdict: f.Verdict}}
+	return k.ExampleError
 }
