@@ -33,7 +33,7 @@ func (b Build) Commit() string {
 
 // ReadBuild returns the build information of this binary.
 func ReadBuild() Build {
-	b := Build{Version: FindVersion(), Release: client.Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH, Schema: store.LatestSchema()}
+	b := Build{Version: Version(), Release: client.Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH, Schema: store.LatestSchema()}
 	b.Modified = strings.HasSuffix(b.Version, "+dirty")
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

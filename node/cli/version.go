@@ -13,7 +13,7 @@ import (
 
 func init() { // urfave/cli has no other hook for --version
 	cli.VersionPrinter = func(c *cli.Context) {
-		fmt.Fprintf(c.App.Writer, "%s version %s\n", c.App.Name, display.Version(node.FindVersion(), client.Version))
+		fmt.Fprintf(c.App.Writer, "%s version %s\n", c.App.Name, display.Version(node.Version(), client.Version))
 	}
 }
 

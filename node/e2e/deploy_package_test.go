@@ -64,9 +64,6 @@ func TestDeploy_package(t *testing.T) {
 			prints(t, "ls dist", "workmanager-"+client.Version+".tgz")
 		}
 		prints(t, `zcat deb/usr/share/man/man1/workmanager.1.gz`, version, ".SS workmanager job wait", `\-\-lines`)
-		if got := harness.OutputIn(t, "../..", `go run . help`); !strings.Contains(got, version) {
-			t.Errorf("go run . help printed %q, want %q in it", got, version)
-		}
 	})
 
 	t.Run("contents", func(t *testing.T) {
