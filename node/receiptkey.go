@@ -11,8 +11,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"workmanager/jobs"
 	"workmanager/jobs/durable"
+	"workmanager/jobs/textfile"
 )
 
 // receiptKeyFile has the signing key for receipts, PKCS #8 in PEM. The file is in the key
@@ -30,7 +30,7 @@ func receiptKey(dir string) (ed25519.PrivateKey, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the receipt key: %w", err)
 	}
-	block, _ := pem.Decode(jobs.Text(text))
+	block, _ := pem.Decode(textfile.Decode(text))
 	if block == nil {
 		return nil, fmt.Errorf("read the receipt key: %s is not a PEM file; move it away and the next start creates a new key, which cannot verify older receipts", name)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 
 	"workmanager/jobs"
+	"workmanager/jobs/textfile"
 	"workmanager/web"
 	"workmanager/web/api"
 )
@@ -346,7 +347,7 @@ func (d *apiDoc) checkEvent(events map[string]any, block string) error {
 // The one for 3.1 compiles the schema anew for every value.
 func visit(schema *openapi3.SchemaRef, raw []byte) error {
 	var v any
-	if err := json.Unmarshal(jobs.Text(raw), &v); err != nil {
+	if err := json.Unmarshal(textfile.Decode(raw), &v); err != nil {
 		return fmt.Errorf("is not JSON: %w", err)
 	}
 	return schema.Value.VisitJSON(v, openapi3.EnableFormatValidation())

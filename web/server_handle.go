@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/jobs/textfile"
 	"workmanager/web/upload"
 )
 
@@ -112,7 +113,7 @@ func unmarshal(text []byte, v any) error {
 		return err
 	}
 	var d *json.Decoder
-	err := decodeWithWholeNumbers(jobs.Text(text), func(text []byte) error {
+	err := decodeWithWholeNumbers(textfile.Decode(text), func(text []byte) error {
 		d = json.NewDecoder(bytes.NewReader(text))
 		d.DisallowUnknownFields()
 		return d.Decode(v)
@@ -124,7 +125,7 @@ func unmarshal(text []byte, v any) error {
 		return jobs.Errorf(jobs.CodeMalformed, "this is not a JSON object: more text follows it")
 	}
 	if checker, ok := v.(jsonChecker); ok {
-		return checker.checkJSON(jobs.Text(text))
+		return checker.checkJSON(textfile.Decode(text))
 	}
 	return nil
 }

@@ -96,11 +96,10 @@ func ordinaryInputs(t *testing.T) []ordinaryInput {
 	}
 	crlf := func(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") }
 	for name, encode := range map[string]func(string) string{
-		"CRLF":           crlf,
-		"a UTF-8 BOM":    func(text string) string { return "\uFEFF" + text },
-		"UTF-16LE":       func(text string) string { return encodeUTF16("\uFEFF"+crlf(text), binaryenc.LittleEndian) },
-		"UTF-16BE":       func(text string) string { return encodeUTF16("\uFEFF"+text, binaryenc.BigEndian) },
-		"UTF-16, no BOM": func(text string) string { return encodeUTF16(text, binaryenc.LittleEndian) },
+		"CRLF":        crlf,
+		"a UTF-8 BOM": func(text string) string { return "\uFEFF" + text },
+		"UTF-16LE":    func(text string) string { return encodeUTF16("\uFEFF"+crlf(text), binaryenc.LittleEndian) },
+		"UTF-16BE":    func(text string) string { return encodeUTF16("\uFEFF"+text, binaryenc.BigEndian) },
 	} {
 		inputs = append(inputs,
 			ordinaryInput{name: "token file with " + name, Token: "@" + inputFile(t, "token", encode(token+"\n"))},

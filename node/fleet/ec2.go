@@ -14,7 +14,7 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/ec2/awscloud"
-	"workmanager/jobs"
+	"workmanager/jobs/textfile"
 )
 
 const (
@@ -126,7 +126,7 @@ func (c *ec2Cloud) userData(sums map[string]string) (*awscloud.UserData, error) 
 		return nil, fmt.Errorf("read the CA certificate for instances: %w", err)
 	}
 	return &awscloud.UserData{
-		Nodes: nodes, CA: string(jobs.Text(ca)), BinaryPath: programPath, HealthPath: healthPath, SHA256: sums, Packages: c.cfg.Packages,
+		Nodes: nodes, CA: string(textfile.Decode(ca)), BinaryPath: programPath, HealthPath: healthPath, SHA256: sums, Packages: c.cfg.Packages,
 		Args: []string{"--idle-timeout", c.cfg.scaled(instanceIdle).String(), "--cutoff-timeout", c.cfg.scaled(instanceCutoff).String()},
 	}, nil
 }

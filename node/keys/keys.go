@@ -30,7 +30,7 @@ import (
 	"syscall"
 	"time"
 
-	"workmanager/jobs"
+	"workmanager/jobs/textfile"
 )
 
 // The files of a node's folder.
@@ -432,7 +432,7 @@ func read(name string) ([]byte, error) {
 		return nil, fmt.Errorf("%s: file too large (%d bytes)", name, fi.Size())
 	}
 	b, err := os.ReadFile(name)
-	return jobs.Text(b), err
+	return textfile.Decode(b), err
 }
 
 // readKeyRing reads 32-byte keys in base64, one per line. Errors do not quote the line, which may be a key.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -196,7 +197,7 @@ func (c *Client) roots() (*x509.CertPool, error) {
 		return nil, fmt.Errorf("read the CA certificate: %w", err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(jobs.Text(b)) {
+	if !pool.AppendCertsFromPEM(asciiText(b)) {
 		return nil, fmt.Errorf("read the CA certificate: %s contains no certificate", c.CAFile)
 	}
 	return pool, nil
@@ -209,6 +210,14 @@ func (c *Client) token() string {
 		return *t
 	}
 	return trimToken(c.Token)
+}
+
+// asciiText returns the text of a file of ASCII characters, which may be saved as UTF-16 or with a byte order mark.
+func asciiText(b []byte) []byte {
+	for _, mark := range []string{"\xEF\xBB\xBF", "\xFF\xFE", "\xFE\xFF"} {
+		b = bytes.TrimPrefix(b, []byte(mark))
+	}
+	return bytes.ReplaceAll(b, []byte{0}, nil)
 }
 
 // trimToken removes what an editor or a shell may leave around a token: a byte order mark, white space and quotes.
@@ -224,7 +233,7 @@ func (c *Client) readTokenFile() error {
 	if err != nil {
 		return fmt.Errorf("read the token: %w", err)
 	}
-	token := trimToken(string(jobs.Text(text)))
+	token := trimToken(string(asciiText(text)))
 	if token == "" {
 		return fmt.Errorf("read the token: %s is empty", path)
 	}

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/jobs/textfile"
 )
 
 // "workmanager program add" registers a program: it uploads the program and its --with files for workers to run.
@@ -194,7 +195,7 @@ func StartProblem(name string) (string, error) {
 		return "", fmt.Errorf("read the program: %w", err)
 	case script && bytes.Contains(first, []byte("\r")):
 		return name + " has Windows line endings (CRLF) and would not start; save it with LF", nil
-	case bytes.HasPrefix(head, []byte("\xEF\xBB\xBF")), !bytes.HasPrefix(head, []byte("\x7fELF")) && jobs.UTF16(head) != nil:
+	case !bytes.Equal(textfile.Decode(head), head):
 		return name + " has a byte order mark or is UTF-16, and would not start; save it as plain UTF-8", nil
 	case !script && !bytes.HasPrefix(head, []byte("\x7fELF")):
 		return name + " is neither a Linux executable nor a script with a shebang line such as #!/bin/sh", nil

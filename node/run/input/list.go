@@ -13,7 +13,7 @@ import (
 	"strings"
 	"sync"
 
-	"workmanager/jobs"
+	"workmanager/jobs/textfile"
 	"workmanager/node/internal/ctxio"
 )
 
@@ -23,7 +23,7 @@ const Stdin = "-"
 // List is a Source with one record for each non-empty entry of some files.
 //
 // Lines may end in LF, CRLF or, if a file has no other line ending, CR. The text may be
-// UTF-8 or UTF-16, with or without a byte order mark.
+// UTF-8, or UTF-16 with a byte order mark.
 type List struct {
 	Paths []string  // read in order
 	Stdin io.Reader // read when a path is the constant Stdin
@@ -178,17 +178,9 @@ func decode(in *bufio.Reader) (*bufio.Reader, error) {
 			return in, err
 		}
 	}
-	if jobs.UTF16(head) == nil {
+	if string(head) != "\xFF\xFE" && string(head) != "\xFE\xFF" {
 		return in, nil
 	}
-	hasBOM := !bytes.Contains(head, []byte{0})
 	raw, err := io.ReadAll(in)
-	// UTF-16 without a byte order mark starts with a character and a NUL byte, but so does the output of
-	// "find . -print0". So such text counts as UTF-16 only if it has a newline and many NUL bytes.
-	text := jobs.Text(raw)
-	looksLikeUTF16 := bytes.Contains(text, []byte("\n")) && bytes.Count(raw, []byte{0}) >= len(raw)/4
-	if hasBOM || looksLikeUTF16 {
-		raw = text
-	}
-	return bufio.NewReader(bytes.NewReader(raw)), err
+	return bufio.NewReader(bytes.NewReader(textfile.Decode(raw))), err
 }

@@ -39,7 +39,7 @@ func TestList(t *testing.T) {
 		{text: "a\n\nb c", want: "a|b c"},
 		{text: "a\rb\rc\n", want: "a|b|c"},
 		{text: "a\rb\nc\n", want: "a\rb|c"},
-		{text: "a\x00\n\x00b\x00\r\x00\n\x00", want: "a|b"},
+		{text: "\xFF\xFEa\x00\n\x00b\x00\r\x00\n\x00", want: "a|b"},
 		{text: ".\x00./a\x00./b\x00", err: "use -0"},
 		{text: "a\x00b\x00c\x00", err: "use -0"},
 		{text: "a\nb\x00\n", want: "a", err: "line 2 contains a NUL byte"},

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/textfile"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"
@@ -165,7 +166,7 @@ func readJobs(c *cli.Context, ui *term.Terminal, cl *client.Client, rule argRule
 			if err != nil {
 				return nil, fmt.Errorf("read job IDs from stdin: %w", err)
 			}
-			arg = string(jobs.Text(b))
+			arg = string(textfile.Decode(b))
 		} else if strings.TrimSpace(arg) == "" {
 			return nil, term.Usagef("a job ID is empty")
 		}

@@ -20,6 +20,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hashchain"
 	"workmanager/jobs/receipt"
+	"workmanager/jobs/textfile"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/web/client"
@@ -265,7 +266,7 @@ func readReceipt(ui *term.Terminal, name string) (*receipt.Signed, error) {
 	}
 	var r receipt.Signed
 	if err == nil {
-		err = json.Unmarshal(jobs.Text(text), &r)
+		err = json.Unmarshal(textfile.Decode(text), &r)
 	}
 	if err != nil {
 		return nil, &term.Failure{Exit: term.ExitFailed, Code: "receipt", Err: fmt.Errorf("read the receipt in %s: %w", name, err)}
@@ -441,7 +442,7 @@ func parsePublicKey(given string) (key [ed25519.PublicKeySize]byte, err error) {
 		if err != nil {
 			return key, term.Usagef("--key: want %d hexadecimal digits or a public key file: %w", 2*len(key), err)
 		}
-		text = strings.TrimSpace(string(jobs.Text(b)))
+		text = strings.TrimSpace(string(textfile.Decode(b)))
 	}
 
 	if block, _ := pem.Decode([]byte(text)); block != nil {

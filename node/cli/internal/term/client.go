@@ -13,7 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs"
+	"workmanager/jobs/textfile"
 	"workmanager/web/client"
 	"workmanager/web/workloop"
 )
@@ -98,7 +98,7 @@ func (v *Secret) Set(s string) error {
 		if err != nil {
 			return err
 		}
-		s, problem = string(jobs.Text(b)), name+" does not contain a token"
+		s, problem = string(textfile.Decode(b)), name+" does not contain a token"
 		if strings.TrimSpace(s) == "" {
 			return fmt.Errorf("%s is empty; want a token", name)
 		}

@@ -21,6 +21,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/space"
+	"workmanager/jobs/textfile"
 	"workmanager/node"
 	"workmanager/node/internal/display"
 	"workmanager/node/keys"
@@ -233,7 +234,7 @@ func (d *doctor) checkAPI(ctx context.Context, u, host string, secure bool) bool
 			pem, err = d.CACopy, nil
 		}
 		opt.Roots = x509.NewCertPool()
-		if err != nil || !opt.Roots.AppendCertsFromPEM(jobs.Text(pem)) {
+		if err != nil || !opt.Roots.AppendCertsFromPEM(textfile.Decode(pem)) {
 			d.add("certificate", Fail, "use the ca.crt that 'workmanager init' created", "cannot verify %s with the CA file %s: %v", u, d.CA, cmp.Or(err, errors.New("no certificate found")))
 			return false
 		}

@@ -539,7 +539,7 @@ function parseProblem(status, text) {
 }
 
 /**
- * Reads a file in UTF-8 or UTF-16, with or without a byte order mark. It follows Text in jobs/text.go.
+ * Reads a file in UTF-8 or UTF-16, with or without a byte order mark.
  * @param {string} path
  */
 function readText(path) {

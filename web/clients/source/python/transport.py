@@ -579,7 +579,7 @@ def _tls_context(path: str | os.PathLike[str], copy: str | None) -> ssl.SSLConte
 
 
 def _read_text(path: str | os.PathLike[str]) -> str:
-    """Return a file in UTF-8 or UTF-16, with any byte order mark. It follows Text in jobs/text.go."""
+    """Return a file in UTF-8 or UTF-16, with any byte order mark."""
     with open(path, "rb") as file:
         data = file.read()
     encoding = "utf-8"
