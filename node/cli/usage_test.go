@@ -102,7 +102,7 @@ func TestUsage(t *testing.T) {
 		{line: "node --spot=maybe", code: 2, says: `--spot: invalid value "maybe"; want true or false`, hint: "workmanager node --help"},
 		{line: "node", env: "WORKMANAGER_INSECURE=maybe", code: 2, says: `WORKMANAGER_INSECURE: invalid value "maybe"; want true or false`, hint: "workmanager node --help"},
 		{line: "node --audit-rate much", code: 2, says: `--audit-rate: invalid number "much"; example: 0.5`, hint: "workmanager node --help"},
-		{line: "node --max-data-bytes large", code: 2, says: `--max-data-bytes: invalid size "large"; examples: 1000000, 64MiB`, hint: "workmanager node --help"},
+		{line: "node --max-data-bytes large", code: 2, says: `--max-data-bytes: invalid size "large"; examples: 1000000, 1.5GB, 64MiB`, hint: "workmanager node --help"},
 		{line: "node", env: "WORKMANAGER_DATA_DIR=x\r2", code: 2, says: `--data-dir: "x\r2" contains a control character`, hint: "workmanager node --help"},
 		{line: "node --listen 5000", code: 2, says: `--listen must be HOST:PORT: "5000" given`, hint: "workmanager node --help"},
 		{line: "node --name=", code: 2, says: `--name must not be empty: "" given`, hint: "workmanager node --help"},

@@ -1,5 +1,5 @@
 // Package units parses the numbers, sizes and durations that users type. A decimal comma, as in 1,5KB, is
-// rejected with a suggestion. A point is a decimal point, but a bare 1.000 is rejected as an integer or
+// rejected. A point is a decimal point, but a bare 1.000 is rejected as an integer or
 // size.
 package units
 
@@ -12,7 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"workmanager/jobs/lazyregexp"
+	"workmanager/web/timetext"
 )
 
 var (
@@ -107,80 +110,43 @@ func ParseInt(s string) (n uint64, suggestion string, ok bool) {
 // ParseSize parses a number of bytes such as 1000000, 1.5MB, 64MiB, 64 MiB or 1G.
 func ParseSize(s string) (int64, error) {
 	text := strings.TrimSpace(s)
-	n, unit, ok := leadingNumber(text)
-	if ok && unit == "" {
-		ok = n.IsInt() && !groupedNumber.MatchString(text) // reject 1.000, which is 1000 or 1 depending on the locale
-	} else if ok {
-		letters := strings.TrimSuffix(strings.ToUpper(unit), "B")
-		base := int64(1000)
-		if binary, is := strings.CutSuffix(letters, "I"); is {
-			letters, base = binary, 1024
-		}
-		i := strings.Index("KMGTPE", letters)
-		switch {
-		case letters == "" && base == 1000: // plain bytes, as in 5B
-		case len(letters) == 1 && i >= 0:
-			n.Mul(n, power(base, int64(i)+1))
-		default:
-			ok = false
-		}
+	if n, _, ok := ParseInt(text); ok && n <= math.MaxInt64 {
+		return int64(n), nil
 	}
 
-	if ok {
-		whole := new(big.Int).Quo(n.Num(), n.Denom()) // round down: 1.3MiB is not a whole number of bytes
-		if whole.IsInt64() {
-			return whole.Int64(), nil
-		}
+	// Package humanize drops commas, so it would read 1,5GB as 15 GB. It also truncates a bare 1.000 to 1.
+	n, err := humanize.ParseBigBytes(text)
+	_, unit, isNumber := leadingNumber(text)
+	switch {
+	case err == nil && !n.IsInt64():
 		return 0, fmt.Errorf("%q is too large", s)
+	case err != nil || !isNumber || unit == "" || strings.Contains(text, ","):
+		return 0, fmt.Errorf("invalid size %q; examples: 1000000, 1.5GB, 64MiB", s)
 	}
-
-	if suggestion := suggestForms(text, func(form string) error { _, err := ParseSize(form); return err }); suggestion != "" {
-		return 0, fmt.Errorf("invalid size %q; use %s", s, suggestion)
-	}
-	return 0, fmt.Errorf("invalid size %q; examples: 1000000, 64MiB", s)
+	return n.Int64(), nil
 }
 
-var dayPrefix = lazyregexp.New(`^([0-9]+(?:\.[0-9]+)?)([dw])(.*)$`)
+// maxDuration is about half of what a time.Duration holds, as timetext.ParseDuration requires.
+const maxDuration = 140 * 365 * 24 * time.Hour
 
-// ParseDuration is like time.ParseDuration, but also accepts spaces, days (30d) and weeks (2w).
+// ParseDuration parses a non-negative duration as the API does, but allows spaces and requires a unit.
 func ParseDuration(s string) (time.Duration, error) {
 	text := strings.Join(strings.Fields(s), "")
+	_, err := strconv.ParseFloat(text, 64)
+	isBare := err == nil && text != "0"
 
-	var days time.Duration
-	for m := dayPrefix.FindStringSubmatch(text); m != nil; m = dayPrefix.FindStringSubmatch(text) {
-		n, _ := strconv.ParseFloat(m[1], 64) // the pattern guarantees a number
-		if m[2] == "w" {
-			n *= 7
-		}
-		if days += time.Duration(n * 24 * float64(time.Hour)); n > 100*365 || days < 0 {
-			return 0, fmt.Errorf("%q is too long", s)
-		}
-		if text = m[3]; text == "" {
-			return days, nil
-		}
-	}
-
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		if suggestion := suggestForms(text, func(form string) error { _, err := ParseDuration(form); return err }); suggestion != "" {
-			return 0, fmt.Errorf("invalid duration %q; use %s", s, suggestion)
-		}
-		if forms := canonicalForms(text); forms != nil {
-			text = forms[0]
-		}
-		if _, rest, ok := leadingNumber(text); ok && rest == "" {
-			return 0, fmt.Errorf("%q has no unit; use %ss, %sm, %sh or %sd", s, text, text, text, text)
-		}
-	}
+	d, ok := timetext.ParseDuration(text, maxDuration)
 	switch {
-	case err != nil:
+	case isBare && text == plainNumber.FindString(text):
+		return 0, fmt.Errorf("%q has no unit; use %ss, %[2]sm, %[2]sh or %[2]sd", s, text)
+	case isBare || !ok:
 		return 0, fmt.Errorf("invalid duration %q; examples: 500ms, 10m, 30d", s)
 	case d < 0:
 		return 0, fmt.Errorf("%q is negative", s)
-	case d > math.MaxInt64-days:
+	case d > maxDuration:
 		return 0, fmt.Errorf("%q is too long", s)
 	}
-	return days + d, nil
+	return d, nil
 }
 
 // ParseFloat parses a non-negative number such as 0.5.
