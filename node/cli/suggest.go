@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+	"github.com/xrash/smetrics"
 )
 
 // stopCommands are suggested for words such as "delete" and "kill".
@@ -173,38 +174,21 @@ func closestMatch(name string, names []string) string {
 		bestDistance = 2
 	}
 	for _, n := range names {
-		if d := editDistance(name, n); d < min(bestDistance, len(name)) { // at least one letter must match
+		if d := countTypos(name, n); d < min(bestDistance, len(name)) { // at least one letter must match
 			best, bestDistance = n, d
 		}
 	}
 	return best
 }
 
-// editDistance counts the substitutions, insertions, deletions and adjacent swaps that turn a into b.
-func editDistance(a, b string) int {
-	rows := make([][]int, len(a)+1)
-	for i := range rows {
-		rows[i] = make([]int, len(b)+1)
-		rows[i][0] = i
+// countTypos returns the edit distance between a and b. Two swapped letters count as one edit.
+func countTypos(a, b string) int {
+	letters := func(s string) []byte { return slices.Sorted(slices.Values([]byte(s))) }
+	d := smetrics.WagnerFischer(a, b, 1, 1, 1)
+	if d == 2 && slices.Equal(letters(a), letters(b)) {
+		return 1
 	}
-	for j := range rows[0] {
-		rows[0][j] = j
-	}
-
-	for i := 1; i <= len(a); i++ {
-		for j := 1; j <= len(b); j++ {
-			changed := rows[i-1][j-1]
-			if a[i-1] != b[j-1] {
-				changed++
-			}
-			rows[i][j] = min(changed, rows[i-1][j]+1, rows[i][j-1]+1)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				rows[i][j] = min(rows[i][j], rows[i-2][j-2]+1)
-			}
-		}
-	}
-
-	return rows[len(a)][len(b)]
+	return d
 }
 
 // findTopLevel returns the top-level command with the given name. Subcommands of 'job' also work
