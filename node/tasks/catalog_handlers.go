@@ -75,10 +75,11 @@ func (c *Catalog) HandlerPrograms(ctx context.Context) (jobs.Programs, error) {
 	return slices.DeleteFunc(all.Handlers(), func(p jobs.Program) bool { return c.HandlerProblem(&p) != "" }), nil
 }
 
-// IsRemoved reports whether a registration was removed. See web.Registry.
+// IsRemoved reports whether a registration was removed. See web.Registry. One that has failed for lack of its files
+// does not count, since the peer's row may still reopen it, and a worker never runs a removed version again.
 func (c *Catalog) IsRemoved(ctx context.Context, registration jobs.ID) (bool, error) {
 	j, _, err := c.registry.Job(ctx, registration)
-	return j.Kind == jobs.ProgramKind && j.Ended(), err
+	return j.Kind == jobs.ProgramKind && j.Rank == jobs.Cancelled, err
 }
 
 // HandlerFile opens a file of a version of a handler program. See web.Registry.

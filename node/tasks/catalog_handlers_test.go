@@ -9,6 +9,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/store"
 )
 
 // startFleet returns a node whose client "web" has a token.
@@ -138,4 +139,19 @@ func TestHandlers_laterRegistrationOfAKindWins(t *testing.T) {
 			t.Errorf("after %s@%s the kind belongs to %q, want %s", step.name, step.version, got, step.want)
 		}
 	}
+}
+
+func TestHandlers_registrationThatLacksItsFilesIsNotRemoved(t *testing.T) {
+	f, ctx := startFleet(t, jobs.RunsHandlers), t.Context()
+	f.replicate(1, "app", "1", "web", "k")
+	f.replicate(2, "app", "2", "web", "k")
+	removed, incomplete := jobs.ID{0xff, 1}, jobs.ID{0xff, 2}
+
+	_, _, err := f.RemoveProgram(ctx, "app@1")
+	jobstest.Check(t, err)
+	miss := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Miss(at()), true }
+	jobstest.Must(f.store.JobTable.Record(ctx, []store.Fact{{ID: incomplete, Apply: miss}}))
+
+	f.want("the removed version is removed", jobstest.Must(f.IsRemoved(ctx, removed)), true)
+	f.want("the incomplete version is removed", jobstest.Must(f.IsRemoved(ctx, incomplete)), false)
 }
