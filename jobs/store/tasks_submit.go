@@ -184,7 +184,9 @@ func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, by submi
 
 // checkNew returns a refusal if a new job's parent forbids it, or if it would exceed a limit.
 func (w *intakeWriter) checkNew(o *jobs.Order, j *jobs.Job, by submitter) (refusal, err error) {
-	refusal, err = w.checkParent(by, j.Owner, o.Group.Key)
+	if !jobs.Reserved(j.Kind) { // a change of a schedule is stored like a job, but is not a submit
+		refusal, err = w.checkParent(by, j.Owner, o.Group.Key)
+	}
 	if refusal != nil || err != nil {
 		return refusal, err
 	}

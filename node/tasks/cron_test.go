@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs/cron"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/store"
 )
 
 // The fixture's clock starts at midnight.
@@ -100,6 +101,38 @@ func TestCron_outageRunsTheLatestSlotWithinTheCatchUp(t *testing.T) {
 	f.tick(20 * time.Minute)
 	f.wantSlots("on time", "07:00")
 	f.want("the problem afterwards", f.scheduleProblem(), "")
+}
+
+// An application sets its schedules at each start, and the first time after an upgrade adds the mark.
+func TestCron_markingOmittedRetriesNeitherLosesNorRepeatsASlot(t *testing.T) {
+	f := start(t)
+	marked := hourly
+	marked.OmitsRetries = true
+	f.setSchedule(hourly)
+
+	f.restartAfter(70 * time.Minute)
+	f.setSchedule(marked)
+	f.tick(0)
+	f.wantSlots("after the upgrade", "01:00")
+
+	f.setSchedule(hourly)
+	f.tick(time.Minute)
+	f.wantSlots("after an older node has set it", "")
+}
+
+func TestCron_purgedJobsHandlerMayRemoveAScheduleButNotRunIt(t *testing.T) {
+	f := start(t)
+	f.setSchedule(hourly)
+	parent := f.submit(1, "web", "k")
+	purge := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Purge(at()) }
+	jobstest.Must(f.store.JobTable.Record(t.Context(), []store.Fact{{ID: parent.ID, Apply: purge}}))
+	ctx := jobs.WithParent(t.Context(), parent.ID)
+
+	_, err := f.Cron.Run(ctx, "web", "s", "")
+	f.want("the code of a run", jobs.CodeOf(err), jobs.CodeParentEnded)
+
+	_, err = f.Cron.Remove(ctx, "web", "s")
+	jobstest.Check(t, err)
 }
 
 func TestCron_catchUpEndsWithTheRetention(t *testing.T) {
