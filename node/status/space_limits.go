@@ -135,7 +135,7 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 	w := api.SpaceWarning{Code: spaceBlobs}
 	switch {
 	case p.Inodes.Warns():
-		w.Problem = fmt.Sprintf("the disk has %s left, and each input or output above 4 KiB needs one", jobs.Plural(int64(in.Space.FreeInodes), "inode"))
+		w.Problem = fmt.Sprintf("the disk has %s left, and each large input or output needs one", jobs.Plural(int64(in.Space.FreeInodes), "inode"))
 		w.Advice = enlarge
 		if uint64(p.Inodes.Used) < in.Space.Inodes/2 {
 			return &api.SpaceWarning{Code: spaceBlobs, Problem: "other files use up the inodes: " + w.Problem, Advice: "remove other files, or " + enlarge}
