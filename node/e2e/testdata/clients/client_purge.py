@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import multiprocessing.pool
 import threading
 import unittest
 import uuid
@@ -21,6 +22,11 @@ def outcome(call: Callable[[], object]) -> str:
     except workmanager.Error as error:
         return f"{error.status} {error.code}"
     return "ok"
+
+
+def submit_with_new_client() -> str:
+    with workmanager.Client() as queue:
+        return outcome(lambda: queue.submit("child"))
 
 
 class ClientTest(unittest.TestCase):
@@ -68,6 +74,7 @@ class ClientTest(unittest.TestCase):
         self.assertNotIn("ann.jpg", str([queue.get(failed), *queue.ended(self.kind, follow=False)]))
         self.assertEqual(outcome(lambda: queue.submit(self.kind, key=label)), "409 conflict")
         self.assertEqual(outcome(lambda: queue.retry(failed)), "409 not_failed")
+        self.assertRaisesRegex(workmanager.JobFailed, "failed: its error was purged", queue.output, failed)
 
         self.assertEqual(queue.get(other)["state"], "queued")
         self.assertEqual(queue.purge([other])["changed"], 1)
@@ -122,6 +129,21 @@ class NodeTest(unittest.TestCase):
                     calls.append(workmanager._BulkCall(0, workmanager.Submission("child", None, {})))
             replies = queue._transport.request(workmanager._submit_request(calls))
         self.assertEqual([reply.get("error", {}).get("status") for reply in replies], [None, 410, None, None])
+
+    def test_pool_that_a_handler_has_forked_outlives_its_job(self) -> None:
+        def start_pool(job: workmanager.Attempt) -> None:
+            stop.set()
+            pools.append(multiprocessing.get_context("fork").Pool(1))
+
+        kind, stop = uuid.uuid4().hex, threading.Event()
+        pools: list[multiprocessing.pool.Pool] = []
+        with workmanager.Client() as queue:
+            job = queue.submit(kind)
+            queue.work(kind, start_pool, stop=stop)
+            queue.purge(job)
+
+        with pools[0] as pool:
+            self.assertEqual(pool.apply(submit_with_new_client), "ok")
 
     def test_count_is_exact_beyond_what_a_node_counts(self) -> None:
         with workmanager.Client() as queue:

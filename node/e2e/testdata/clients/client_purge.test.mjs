@@ -54,6 +54,7 @@ for (const queue of [new Client({ warn() {} }), new FakeClient()]) {
     assert.deepEqual(shown.map((job) => [job.state, job.purged, job.name, job.error]), Array(2).fill(["failed", true, undefined, undefined]));
     assert.equal(await outcome(queue.submit(kind, "", { key: label })), "409 conflict");
     assert.equal(await outcome(queue.retry(failed)), "409 not_failed");
+    await assert.rejects(queue.output(failed), { message: `job ${failed.id} failed: its error was purged` });
 
     assert.equal((await queue.get(other)).state, "queued");
     assert.equal((await queue.purge([other])).changed, 1);

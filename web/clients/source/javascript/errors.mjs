@@ -29,7 +29,8 @@ export class Unavailable extends WorkmanagerError {}
 export class JobFailed extends WorkmanagerError {
   /** @param {Job} job */
   constructor(job) {
-    super(`job ${job.id} ${job.state === "failed" ? `failed: ${job.error}` : "was cancelled"}`, 0, job.state);
+    const error = job.purged ? "its error was purged" : job.error;
+    super(`job ${job.id} ${job.state === "failed" ? `failed: ${error}` : "was cancelled"}`, 0, job.state);
     this.job = job;
   }
 }

@@ -36,7 +36,8 @@ class JobFailed(Error):
     """The job has no output, because it failed or was cancelled."""
 
     def __init__(self, job: Job) -> None:
-        reason = f"failed: {job.get('error', '')}" if job["state"] == "failed" else "was cancelled"
+        error = "its error was purged" if job.get("purged") else job.get("error", "")
+        reason = f"failed: {error}" if job["state"] == "failed" else "was cancelled"
         super().__init__(f"job {job['id']} {reason}", code=job["state"])
         self.job = job
 

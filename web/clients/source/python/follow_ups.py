@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextvars
 import itertools
+import os
 from collections.abc import Iterator, Sequence
 
 _MAX_FOLLOW_UPS = 10  # a handler that submits more is a producer, and must leave the margin to the others
@@ -15,6 +16,9 @@ _MAX_FOLLOW_UPS = 10  # a handler that submits more is a producer, and must leav
 _follow_ups: contextvars.ContextVar[Iterator[bool]] = contextvars.ContextVar("follow_ups")
 # The ID of the job whose handler runs. The list is emptied when the handler returns, since a task may keep its context.
 _parent: contextvars.ContextVar[list[str]] = contextvars.ContextVar("parent")
+
+if hasattr(os, "register_at_fork"):  # a child, such as a pool's, may outlive the handler, and its copy is never emptied
+    os.register_at_fork(after_in_child=lambda: _parent.set([]))
 
 
 def _allow_follow_ups(count: int = _MAX_FOLLOW_UPS) -> None:
