@@ -54,7 +54,7 @@ func TestArguments_neverExitZeroWithoutRunning(t *testing.T) {
 		{"run -a f -- cat", "", 2, "--lines FILE"},
 		{"run -k f -- cat", "", 2, "order of the inputs"},
 		{"run -n1 f -- cat", "", 2, "one input"},
-		{"run --resume f -- cat", "", 2, "the same command resumes"},
+		{"run --resume-failed f -- cat", "", 2, "the same command retries"},
 		{"run cat ::: a b", "", 2, "run a b -- COMMAND {}"},
 		{"run -- cat {} :::: f", "", 2, "--lines FILE"},
 		{"run --dry-run f -- echo ::: {}", "", 0, ":::"},

@@ -47,7 +47,6 @@ var parallelFlagHints = []struct{ flags, hint string }{
 	{"r no-run-if-empty", "omit it: nothing runs without an input."},
 	{"t verbose dryrun p interactive", "--dry-run prints the commands and runs nothing."},
 	{"bar eta", "omit it: a terminal shows a progress bar; otherwise --progress INTERVAL prints progress lines."},
-	{"resume", "omit it: the same command resumes, and --fresh starts over."},
 	{"resume-failed retry-failed", "omit it: the same command retries the failed jobs, and --retries N sets the retries per job."},
 	{"results res files", "use --out with a placeholder, as in --out '{}.out'."},
 	{"halt-on-error", "use --halt, as in --halt soon,fail=1."},

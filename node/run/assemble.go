@@ -6,7 +6,6 @@ import (
 	"runtime"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/pool"
@@ -68,7 +67,7 @@ func (s *setup) newEngine(ctx context.Context, inv *invocation) *engine {
 	e.recorder = &Recorder{
 		cfg: cfg, policy: s.policy, dir: s.dir, command: s.command, stamper: stamper, ledger: ledger, tracker: e.tracker, resultWarnings: s.resultWarnings,
 		doubts: e.doubts, maxCopy: cfg.maxCopy(), digester: newDigester(e.window.SlotsHaveWork),
-		returned: fileglob.Finder{IsCached: true}, receipts: Receipts{ledger: ledger, isCurrent: e.tracker.isCurrent},
+		returned: fileglob.Finder{IsCached: true}, receipts: Receipts{ledger: ledger, isCurrent: e.tracker.current.has},
 	}
 
 	e.slots = s.newSlots(e, count)
@@ -109,7 +108,7 @@ func (s *setup) newResultTracker(ctx context.Context, l *ledger, stamper *stampe
 		cfg: s.cfg, dir: s.dir, command: s.command, version: s.version, front: s.front, source: s.source,
 		stamper: stamper, ledger: l, resultWarnings: s.resultWarnings, results: s.results, ownOutputs: map[string]bool{},
 		listedJobs: s.source.listJobs(ctx), author: author, running: map[*Job]*journal.Attempt{},
-		current: map[jobs.ID]bool{}, claimed: map[string]*journal.Attempt{},
+		current: &currentJobs{mayCollide: len(s.cfg.Return) > 0}, claimed: map[string]*journal.Attempt{},
 		baseline: &baseline{cfg: s.cfg, dir: s.dir, command: s.command, version: s.version, front: s.front, ledger: l, results: s.allResults, author: author},
 	}
 }

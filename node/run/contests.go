@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"workmanager/jobs"
 	"workmanager/node/run/fileglob"
@@ -14,29 +15,31 @@ import (
 
 // This file handles contests: cases in which two different attempts have written the same result file.
 
-// markCurrent records that this invocation relies on the results of the job with an ID, so no other job may replace them.
-func (b *resultTracker) markCurrent(id jobs.ID) {
-	if len(b.cfg.Return) == 0 { // jobs never share a target
-		return
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.current[id] = true
+// currentJobs is the set of jobs on whose results this invocation relies, so that no other job may replace them.
+// It is safe for concurrent use.
+type currentJobs struct {
+	mayCollide bool // without --return, jobs never share a result, and the set stays empty
+	ids        sync.Map
 }
 
-// markWritersCurrent is markCurrent for a job that --update skips.
-func (b *resultTracker) markWritersCurrent(u *rules.UpdateFacts) {
+func (c *currentJobs) add(id jobs.ID) {
+	if c.mayCollide {
+		c.ids.Store(id, nil)
+	}
+}
+
+// addWriters adds the jobs that wrote the results of a job that --update skips.
+func (c *currentJobs) addWriters(u *rules.UpdateFacts) {
 	for _, r := range rules.SelectResults(u) {
 		if r.Writer != nil {
-			b.markCurrent(r.Writer.ID)
+			c.add(r.Writer.ID)
 		}
 	}
 }
 
-func (b *resultTracker) isCurrent(id jobs.ID) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.current[id]
+func (c *currentJobs) has(id jobs.ID) bool {
+	_, ok := c.ids.Load(id)
+	return ok
 }
 
 // claimReturned reserves the --return files of a successful attempt. It returns an error if the attempt has
@@ -87,7 +90,7 @@ func (b *resultTracker) checkCollision(j *Job, own *journal.Attempt, f journal.F
 
 	last := b.results.LastOfFile(f.Name)
 	contest := rules.Contest{
-		File: f, Own: own, Other: other, IsCurrent: b.current[other.ID],
+		File: f, Own: own, Other: other, IsCurrent: b.current.has(other.ID),
 		WasLeftByFailure: last != nil && last.State == journal.Failed,
 		IsOwnPattern:     returnMatcher{b}.matchesInputPattern(j.JobSpec, other, f.Name),
 	}
@@ -161,6 +164,23 @@ func (m returnMatcher) matchesPlaceholderPattern(j *JobSpec, name string) bool {
 // directory that is the same for every input. Any other program may keep its files there.
 func (m returnMatcher) mayBeForeign(j *JobSpec, name string) bool {
 	return !filepath.IsLocal(name) && !rules.NamesExactly(m.tracker.describeJob(j), name) && !m.matchesPlaceholderPattern(j, name)
+}
+
+// findLeftReturn returns a LostResult if a new pattern of --return matches a file that the job left on another machine,
+// and otherwise nil.
+func (m returnMatcher) findLeftReturn(j *Job) *rules.LostResult {
+	i := slices.IndexFunc(j.Record.LostFiles, func(name string) bool {
+		return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Matches(name) })
+	})
+	if i < 0 {
+		return nil
+	}
+
+	job := m.tracker.describeJob(j.JobSpec)
+	if last := m.tracker.results.LastOfJob(job.Line, job.Patterns); last != nil && last.ID == j.Record.ID {
+		return nil // the job had these patterns, so another attempt would not return the file either
+	}
+	return &rules.LostResult{Cause: rules.Unreturned, Text: j.Record.LostFiles[i] + " was left on another machine"}
 }
 
 // isConstant reports whether a pattern of --return has no placeholder.

@@ -284,7 +284,7 @@ func (r *Recorder) CheckFiles(j *Job) (isComplete bool, _ error) {
 	if loss := r.findMissingReturn(j); loss != nil && r.cfg.Key == "" {
 		return false, loss
 	}
-	if loss := r.findLeftReturn(j); loss != nil {
+	if loss := (returnMatcher{r.tracker}).findLeftReturn(j); loss != nil {
 		return false, loss
 	}
 	if err := r.checkReplaced(j); err != nil {
@@ -325,23 +325,6 @@ func (r *Recorder) findMissingReturn(j *Job) *rules.LostResult {
 		}
 	}
 	return nil
-}
-
-// findLeftReturn returns a LostResult if a new pattern of --return matches a file that the job left on another machine,
-// and otherwise nil.
-func (r *Recorder) findLeftReturn(j *Job) *rules.LostResult {
-	i := slices.IndexFunc(j.Record.LostFiles, func(name string) bool {
-		return slices.ContainsFunc(j.Returns, func(p fileglob.Pattern) bool { return p.Matches(name) })
-	})
-	if i < 0 {
-		return nil
-	}
-
-	job := r.tracker.describeJob(j.JobSpec)
-	if last := r.tracker.results.LastOfJob(job.Line, job.Patterns); last != nil && last.ID == j.Record.ID {
-		return nil // the job had these patterns, so another attempt would not return the file either
-	}
-	return &rules.LostResult{Cause: rules.Unreturned, Text: j.Record.LostFiles[i] + " was left on another machine"}
 }
 
 // checkReplaced returns the error of checkReused if another attempt has overwritten a file that the program wrote.

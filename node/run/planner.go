@@ -244,7 +244,7 @@ func (p *Planner) tryAdmit(ctx context.Context, j *Job, last *journal.Record, lo
 		if d.Reason == rules.UpToDate {
 			p.update.accept(j.JobSpec, f.Update)
 			renewer{p.update.tracker}.retainSkipped(f.Update)
-			p.update.tracker.markWritersCurrent(f.Update)
+			p.update.tracker.current.addWriters(f.Update)
 		}
 		p.skip(j, d)
 		return nil

@@ -20,7 +20,7 @@ const maxOriginalBytes, maxTotalOriginalBytes = 64 << 10, 16 << 20
 // Receipts tracks which job returned each file from a host, in this or an earlier invocation of the command.
 type Receipts struct {
 	ledger    *ledger
-	isCurrent func(jobs.ID) bool // see resultTracker.markCurrent
+	isCurrent func(jobs.ID) bool // see currentJobs
 
 	// mu guards the rest. It is held while a job's files are renamed into place, so that no other job replaces them
 	// unnoticed.

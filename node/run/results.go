@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/node/run/fileglob"
 	"workmanager/node/run/journal"
 	"workmanager/node/run/pool"
@@ -29,6 +28,7 @@ type resultTracker struct {
 	resultWarnings *resultWarnings
 	results        *journal.Results // nil unless the run declares results and is recorded
 	baseline       *baseline
+	current        *currentJobs
 
 	ownOutputs map[string]bool // the files below a directory of --with that the run itself writes
 	// with has one entry for each name of --with. It is set before the first job.
@@ -40,7 +40,6 @@ type resultTracker struct {
 	author    *journal.Author           // describes this invocation in the attempts that it records
 	running   map[*Job]*journal.Attempt // the attempts with patterns of --return
 	abandoned []abandonedAttempt
-	current   map[jobs.ID]bool            // see markCurrent
 	claimed   map[string]*journal.Attempt // by their --return files, the successes that are not recorded yet
 }
 
@@ -148,7 +147,7 @@ func (b *resultTracker) begin(j *Job) error {
 	a := b.newAttempt(j, journal.Started)
 	a.Ctime = latestCtime(listPriorResults(j))
 	a.Inputs = b.listCreated(j.JobSpec, a)
-	b.markCurrent(j.ID)
+	b.current.add(j.ID)
 
 	b.mu.Lock()
 	b.abandoned = slices.DeleteFunc(b.abandoned, func(old abandonedAttempt) bool { return old.job == j })

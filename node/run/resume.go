@@ -101,7 +101,7 @@ func (g *resumeGuard) restore(ctx context.Context, j *Job) error {
 		return cmp.Or(g.backend.Verify(j), refusal) // if the result is lost, the job runs again
 	}
 
-	g.tracker.markCurrent(j.Record.ID)
+	g.tracker.current.add(j.Record.ID)
 	if err := g.backend.Restore(ctx, j); err != nil {
 		return err
 	}

@@ -4,7 +4,7 @@
 INSERT INTO meta VALUES ('clean', 1);
 INSERT INTO jobs (n, id, v1, iterations, origin, created_at, rank, result, err, done_at, home, lseq, rseq, rhash, owner, kind)
 SELECT n, CAST(printf('%016d', n) AS BLOB), zeroblob(64), 1, 'a', 4e15 + n, rank, iif(rank = 3, zeroblob(64), NULL),
-       iif(rank = 1, 'no user "ann"', NULL), iif(rank > 0, 4e15 + n, NULL), '', n, iif(rank = 3, n, NULL), n, 'ann', 'copy'
+       iif(rank = 1, 'no user 7', NULL), iif(rank > 0, 4e15 + n, NULL), '', n, iif(rank = 3, n, NULL), n, 'ann', 'copy'
 FROM (SELECT n, CASE WHEN n % 10 < 6 THEN 0 WHEN n % 10 < 8 THEN 1 ELSE 3 END AS rank FROM numbers);
 INSERT INTO tasks (n, kind, owner, priority, phase, due, attempt, input, input_size, output_size, class, memory, info, tally, created_at, name)
 SELECT n, kind, owner, 0, iif(rank > 0, 3, iif(n % 10 < 4, 0, 2)), iif(n % 10 < 4, NULL, 5e15), 1,

@@ -10,4 +10,5 @@
 //	lostfiles.go  names the files that a job left behind on a worker
 //	image.go      warns of a registered program that may not run on workers
 //	memory.go     the machine's memory; load.go measures its load
+//	oom.go        counts the processes that the kernel has killed for lack of memory
 package exec
