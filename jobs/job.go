@@ -190,6 +190,14 @@ type View struct {
 // State returns the state that the API shows.
 func (v View) State() State { return StateOf(v.Rank, v.Leased) }
 
+// FailureText returns the error of a failed job, or says that a purge has erased it.
+func (v View) FailureText() string {
+	if v.Err == "" {
+		return "its error was purged"
+	}
+	return v.Err
+}
+
 // ETA returns the time that the remaining iterations take at the current rate, or 0 if it is unknown.
 func (v View) ETA() time.Duration {
 	if v.Ended() || v.Rate <= 0 || v.Done >= v.Iterations {

@@ -109,7 +109,7 @@ func (s *submitServer) jobError(ctx context.Context, v *jobs.View) error {
 	if v.Rank == jobs.Cancelled {
 		return jobs.Errorf(jobs.CodeFailed, "job %s was cancelled", v.ID)
 	}
-	why := fmt.Sprintf("job %s has failed: %s", v.ID, v.Err)
+	why := fmt.Sprintf("job %s has failed: %s", v.ID, v.FailureText())
 	if tail := s.stderrTail(ctx, v.ID); tail != "" {
 		why += "\n" + tail
 	}

@@ -74,7 +74,7 @@ func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, err
 	case v.Rank == jobs.Cancelled:
 		return v, jobs.Errorf(jobs.CodeFailed, "job %s was cancelled", v.ID)
 	case v.Rank != jobs.Completed:
-		return v, jobs.Errorf(jobs.CodeFailed, "job %s failed: %s", v.ID, v.Err)
+		return v, jobs.Errorf(jobs.CodeFailed, "job %s failed: %s", v.ID, v.FailureText())
 	}
 	return v, c.Output(ctx, v.ID, out)
 }

@@ -128,7 +128,7 @@ func jobFailure(all []jobs.View) error {
 	case v.Rank == jobs.Cancelled:
 		f.Code, f.Err, f.Hint = "job_cancelled", fmt.Errorf("job %s was cancelled", v.ID), resubmitHint
 	default:
-		f.Err, f.Hint = fmt.Errorf("job %s failed: %s", v.ID, v.Err), fmt.Sprintf("retry it with 'workmanager job retry %s'", v.ID)
+		f.Err, f.Hint = fmt.Errorf("job %s failed: %s", v.ID, v.FailureText()), fmt.Sprintf("retry it with 'workmanager job retry %s'", v.ID)
 	}
 	if len(bad) > 1 {
 		f.Err = fmt.Errorf("%w; %d of %d jobs have no result", f.Err, len(bad), len(all))
