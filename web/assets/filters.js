@@ -67,7 +67,6 @@ export function failureFilter(filter) {
  * @param {Filter} filter
  * @param {object} params the other query parameters
  * @param {number} [interval]
- * @returns {[any, string | undefined]}
  */
 export function useFiltered(route, filter, params, interval) {
   return useData(route && route + query({ ...filter, ...params }), interval);

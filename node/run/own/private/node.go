@@ -238,7 +238,9 @@ func (n *Node) prepare() (err error) {
 // host starts the node in this process, or returns node.ErrInUse if another process has the lock.
 func (n *Node) host() error {
 	cfg := node.Default()
-	cfg.Name, cfg.DataDir, cfg.Listen = "own", filepath.Join(n.cfg.Dir, dataName), "unix:"+n.socket
+	cfg.Name = "own"
+	cfg.DataDir = filepath.Join(n.cfg.Dir, dataName)
+	cfg.Listen = "unix:" + n.socket
 	cfg.IsPrivate = true
 	cfg.Workers, cfg.CacheEntries, cfg.AuditRate = 0, 0, 0
 	cfg.Limits.InputBytes = n.cfg.MaxOutput

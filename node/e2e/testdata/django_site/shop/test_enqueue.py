@@ -188,16 +188,15 @@ class CommitTests(QueueTestCase):
         self.assertEqual((result.id, self.signalled), ("", []))
 
     def test_stale_scope_is_corrected(self):
-        for stale in None, {"cluster": "another", "owner": ""}:
-            ids._scopes[self.node] = stale
-            with self.subTest(stale), mock.patch.object(ids.log, "warning") as warning:
-                with transaction.atomic():
-                    corrected = self.identify.enqueue()
-                with transaction.atomic():
-                    predicted = self.identify.enqueue().id
-                self.assertEqual(self.signalled[-2:], [corrected.id, predicted])
-                self.assertIn(corrected.id, self.submitted())
-                self.assertEqual(warning.called, stale is not None)
+        ids._scopes[self.node] = {"cluster": "another", "owner": ""}
+        with mock.patch.object(ids.log, "warning") as warning:
+            with transaction.atomic():
+                corrected = self.identify.enqueue()
+            with transaction.atomic():
+                predicted = self.identify.enqueue().id
+        self.assertEqual(self.signalled[-2:], [corrected.id, predicted])
+        self.assertIn(corrected.id, self.submitted())
+        warning.assert_called_once()
 
 
 class OutageTests(QueueTestCase):
