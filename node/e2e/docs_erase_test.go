@@ -34,7 +34,7 @@ type pipeline struct {
 }
 
 // Guarantee: applications.
-func TestApplication_erasesACustomerAndOutlastsAnOutage(t *testing.T) {
+func TestDocs_applicationErasesACustomerAndOutlastsAnOutage(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "node", "curl")
