@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -15,7 +16,7 @@ import (
 
 func (f *fixture) order(o jobs.Order) jobs.ID {
 	f.lastID++
-	o.ID, o.Action.Kind = jobs.ID{f.lastID}, "gzip"
+	o.ID, o.Action.Kind = jobs.ID{f.lastID}, cmp.Or(o.Action.Kind, "gzip")
 	out := jobstest.Must(f.tasks.Dispatcher.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault))[0]
 	jobstest.Must(0, out.Err)
 	return out.Job.ID

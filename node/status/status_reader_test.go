@@ -145,6 +145,32 @@ func TestStatus_hidesKindsAndSchedulerMessagesFromClients(t *testing.T) {
 	}
 }
 
+func TestStatus_pausedKindBesideOtherWorkHasNoAlarmAndNoEstimate(t *testing.T) {
+	for name, hasWorker := range map[string]bool{"with a worker": true, "without a worker": false} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			if hasWorker {
+				f.order(jobs.Order{})
+				f.finish(f.lease("w"), "")
+			}
+			f.order(jobs.Order{})
+			f.order(jobs.Order{})
+			jobstest.Must(f.tasks.Registrar.SetPause(t.Context(), jobs.Pause{ID: jobs.ID{99}, Kind: "gzip"}, true))
+
+			f.order(jobs.Order{Action: jobs.Action{Kind: "mail"}})
+			jobstest.Must(f.tasks.Dispatcher.Lease(t.Context(), jobs.LeaseQuery{Kind: "mail", Worker: "m", TTL: time.Minute}))
+
+			st := f.status()
+			wantText(t, st.Forecast.Text, "2 gzip jobs queued, 0 running")
+			for _, got := range []api.Forecast{st.Forecast, st.Plain} {
+				if got.State == api.ForecastStalled || got.LeftSeconds != 0 {
+					t.Errorf("forecast = %+v, want no stall and no estimate", got)
+				}
+			}
+		})
+	}
+}
+
 func TestStatus_pauseBecomesForecastOnlyIfAllJobsAreHeld(t *testing.T) {
 	f := newFixture(t)
 	id := f.submit("gzip", jobs.Needs{})
