@@ -252,6 +252,40 @@ func TestDashboard_actsOnWhatItShows(t *testing.T) {
 		m.says("#schedules", "Asia/Tokyo", "Jan 1, 02:30 GMT+9")
 	})
 
+	m.part(t, "a schedule's run whose response is lost makes one job", func(*testing.T) {
+		m.call("mara", "PUT", "v1/schedules/annual", `{"cron":"30 2 1 1 *","kind":"archive"}`, "Content-Type", "application/json")
+		m.script(`{
+			const working = fetch;
+			window.fetch = async (url, options) => {
+				const response = await working(url, options);
+				if (options?.method !== "POST") return response;
+				window.fetch = working;
+				throw new TypeError("the response is lost");
+			};
+		}`)
+		m.open("#/kind/archive")
+		m.tap("Run now…", 1)
+		m.tap("Run now", 1)
+		m.says("dialog[open]", "The node did not answer.")
+		m.tap("Run now", 1)
+		m.says("#job", "archive")
+		m.awaitTotals("kind=archive", api.Totals{Queued: 1})
+
+		// Another question makes another job.
+		m.open("#/kind/archive")
+		m.tap("Run now…", 1)
+		m.tap("Run now", 1)
+		m.says("#job", "archive")
+		m.awaitTotals("kind=archive", api.Totals{Queued: 2})
+	})
+
+	m.part(t, "the question before a kind's pause names the kind", func(*testing.T) {
+		m.open("#/kind/archive")
+		m.tap("Pause", 1)
+		m.says("dialog[open]", "No archive job is started")
+		m.tap("Go back", 1)
+	})
+
 	m.part(t, "other pages have the theme, and say why they refuse", func(*testing.T) {
 		m.script(`localStorage.setItem("workmanager.theme", '"dark"')`)
 		for _, page := range []string{"docs/index", "docs", "login", "docs/search?q=" + url.QueryEscape(strings.Repeat("ä", 150))} {

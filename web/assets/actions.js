@@ -140,6 +140,6 @@ export function Pause({ kind, large }) {
   const paused = pauseOf(kind), verb = paused ? "Resume" : "Pause", label = verb + " " + (kind ?? "the queue");
   const run = (reason) => call("POST", "v1/queue", { pause: !paused, kind, reason }).finally(refresh);
   const onClick = () => paused ? run().then(notifyRemaining).catch(notifyError)
-    : showDialog({ title: label + "?", text: "No job is started until you resume. Running jobs continue and new jobs are accepted.", field: isPrivate() ? "Reason" : "Reason (shown to clients)", yes: verb, run });
+    : showDialog({ title: label + "?", text: `No ${kind ? kind + " job" : "job"} is started until you resume. Running jobs continue and new jobs are accepted.`, field: isPrivate() ? "Reason" : "Reason (shown to clients)", yes: verb, run });
   return state.you.role === "operator" && html`<button class=${(kind && !large ? "small" : "") + (paused ? " primary" : "")} aria-label=${label} onClick=${onClick}>${kind ? verb : label}</button>`;
 }

@@ -162,7 +162,7 @@ function orders(f) {
   const has = (i) => `its ${plural(i.leases, "job")}`;
   return {
     pause: () => ({ title: "Pause launches?", text: "Nothing is launched until launches are resumed, even after a restart. Running workers continue until they are idle.", yes: "Pause launches", run: () => order("pause") }),
-    resume: () => ({ title: "Resume launches?", text: `Up to ${plural(f.max, "worker")} are launched as needed.`, yes: "Resume launches", run: () => order("resume") }),
+    resume: () => ({ title: "Resume launches?", text: `The fleet launches up to ${plural(f.max, "worker")} as needed.`, yes: "Resume launches", run: () => order("resume") }),
     stop: () => ({ title: `Stop all ${count(f.instances.length)}?`, text: "The workers checkpoint and release their jobs, then terminate. Nothing is launched until launches are resumed, so the jobs stay queued.", yes: "Stop all",
       run: () => order("pause").then(() => Promise.all(f.instances.map((i) => order("drain", i.id)))) }),
     drain: (i) => ({ title: `Drain ${i.id}?`, text: `The worker gets no new jobs. It checkpoints and releases ${has(i)}, then terminates.`, yes: "Drain", run: () => order("drain", i.id) }),

@@ -2,7 +2,7 @@
 // The list of schedules, with the outcome of each one's last slot.
 import { html } from "./lib/preact-htm.js";
 import { fromNow } from "./format.js";
-import { call, isPrivate, state } from "./store.js";
+import { isPrivate, newKey, request, state } from "./store.js";
 import { kindURL, query, useData } from "./data.js";
 import { showDialog } from "./actions.js";
 import { Card, errorText, Scroll, State, text } from "./parts.js";
@@ -26,8 +26,11 @@ function isFailing(s) {
  * @param {Schedule} s
  */
 function confirmRun(s) {
+  const url = `v1/schedules/${encodeURIComponent(s.name)}/run` + query({ owner: s.owner });
+  const headers = { "Idempotency-Key": newKey() }; // one key for all clicks in this dialog
   const run = async () => {
-    const job = await call("POST", `v1/schedules/${encodeURIComponent(s.name)}/run` + query({ owner: s.owner }));
+    const response = await request(url, { method: "POST", headers, signal: AbortSignal.timeout(30_000) });
+    const job = await response.json();
     location.hash = "#/job/" + job.id;
   };
   const order = s.overlap ? "" : " It waits for the schedule's open jobs.";

@@ -176,6 +176,11 @@ export async function call(method, path, body, stop = new AbortController()) {
   return (await request(path, { method, headers, body: JSON.stringify(body), signal: stop.signal })).json();
 }
 
+/** Returns a new idempotency key, so that a repeated request cannot make a second job. */
+export function newKey() {
+  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
+}
+
 /** Like fetch, but throws the node's error message unless the status is 2xx. */
 export async function request(path, options) {
   const r = await fetch(path, options).catch(() => { throw new Error("The node did not answer."); });

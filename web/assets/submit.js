@@ -2,7 +2,7 @@
 // equivalent shell command.
 import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
 import { about, bytes, money, plain, plural } from "./format.js";
-import { keep, load, remember, state } from "./store.js";
+import { keep, load, newKey, remember, state } from "./store.js";
 import { query, refresh, runURL } from "./data.js";
 import { base, Card, Choice, commandLine, curl, Line, nodeFlag, quote } from "./parts.js";
 
@@ -37,11 +37,6 @@ function roughly(s) {
 /** Turns a duration such as "5 s" or "under 1 s" into a sentence. */
 function sentence(words) {
   return (words.startsWith("under") ? "U" + words.slice(1) : "About " + words) + ".";
-}
-
-/** A name for this submit, so that a repeat cannot make a second job. */
-function newKey() {
-  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
 }
 
 /** Uploads a file and resolves to the job ID. Uses XMLHttpRequest because fetch reports no upload progress. */
