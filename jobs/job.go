@@ -190,7 +190,7 @@ type View struct {
 // State returns the state that the API shows.
 func (v View) State() State { return StateOf(v.Rank, v.Leased) }
 
-// FailureText returns the error of a failed job, or says that a purge has erased it.
+// FailureText returns the error of a failed job, or a notice that a purge has erased it.
 func (v View) FailureText() string {
 	if v.Err == "" {
 		return "its error was purged"
