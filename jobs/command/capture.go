@@ -204,10 +204,13 @@ func (r *Runner) Capture(ctx context.Context, c Command, limits Limits) (got Cap
 
 	got.Stderr = stderr.recent[max(0, len(stderr.recent)-limits.Stderr):]
 	got.Exit.TimedOut = got.Exit.Stopped && context.Cause(ctx) == errTimeout
-	if c.KeepChildren {
+	switch {
+	case c.Sandbox != nil:
+		// No process survives its sandbox. A writer is a fork of this process that has yet to call exec.
+	case c.KeepChildren:
 		s.stdout.discardRest()
 		s.stderr.discardRest()
-	} else {
+	default:
 		got.Exit.HasSurvivor = s.stdout.hasOpenWriter || s.stderr.hasOpenWriter
 	}
 

@@ -92,6 +92,32 @@ func TestSandbox_cancelSendsTermThenKill(t *testing.T) {
 	}
 }
 
+// Between fork and exec, the process of another sandbox has a copy of this program's pipes.
+func TestSandbox_pipeThatIsOpenOutsideIsNoSurvivor(t *testing.T) {
+	c := sandboxed(t, "readlink -n /proc/self/fd/1")
+	isHeld := false
+	c.CopyStdout = writerFunc(func(pipe []byte) {
+		descriptors, _ := filepath.Glob("/proc/self/fd/*")
+		for _, path := range descriptors {
+			if target, _ := os.Readlink(path); target != string(pipe) {
+				continue
+			}
+			if writer, err := os.OpenFile(path, os.O_WRONLY, 0); err == nil {
+				t.Cleanup(func() { writer.Close() })
+				isHeld = true
+			}
+		}
+	})
+
+	got, err := new(Runner).Capture(t.Context(), c, testLimits)
+	if err != nil || !isHeld {
+		t.Fatalf("got %v, and the pipe is held: %t", err, isHeld)
+	}
+	if got.Exit.HasSurvivor {
+		t.Error("got a survivor, want none")
+	}
+}
+
 func TestCapture_noGraceSendsNoTerm(t *testing.T) {
 	for name, command := range map[string]func(testing.TB, string) Command{"plain": script, "sandboxed": sandboxed} {
 		t.Run(name, func(t *testing.T) {
