@@ -97,7 +97,9 @@ func TestDashboard_actsOnWhatItShows(t *testing.T) {
 	m.script(watchRequests)
 
 	m.part(t, "a filter applies without Enter", func(*testing.T) {
-		for field, kind := range map[string]string{"label": "mail", "group": "sync"} {
+		kinds := map[string]string{"label": "mail", "group": "sync"}
+		for _, field := range []string{"label", "group"} {
+			kind := kinds[field]
 			for _, customer := range []string{"acme", "acme", "other", "other", "other"} {
 				m.submitJob("mara", kind, field+"="+customer, "{}")
 			}

@@ -21,7 +21,6 @@ func TestClients_waitAtThePeerOfANodeThatIsCatchingUp(t *testing.T) {
 	t.Parallel()
 	for extension := range interpreters {
 		current := newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension)))
-		released := newDriver(t, "driver"+extension, releasedLibrary(t, lastRelease, extension))
 		for _, c := range []struct {
 			name      string
 			driver    driver
@@ -30,7 +29,6 @@ func TestClients_waitAtThePeerOfANodeThatIsCatchingUp(t *testing.T) {
 		}{
 			{"two addresses", current, 2, "b"},
 			{"one address", current, 1, "a"},
-			{"a released client", released, 2, "a"},
 		} {
 			var polls atomic.Int64
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

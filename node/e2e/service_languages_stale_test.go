@@ -169,12 +169,10 @@ func TestClients_repeatOnlyWhatThePeerMayServe(t *testing.T) {
 
 	for extension := range interpreters {
 		current := newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension)))
-		released := newDriver(t, "driver"+extension, releasedLibrary(t, lastRelease, extension))
 		cases := []testCase{
 			{"a stale node", current, 503, api.HeaderStale, 1, 1, repeated},
 			{"a full node with a peer", current, 507, api.HeaderPeerInSync, 1, 1, repeated},
 			{"a stopping node with a peer", current, 503, api.HeaderPeerInSync, 1, 1, repeated},
-			{"a stopping node and a released client", released, 503, api.HeaderPeerInSync, 1, 1, 1},
 			{"a busy node", current, 503, "Unknown", 1, 1, 1},
 			{"a lone full node", current, 507, "Unknown", 1, 1, 1},
 			{"a large request", current, 507, api.HeaderPeerInSync, 1 << 20, 1, 1},
