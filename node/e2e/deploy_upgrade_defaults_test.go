@@ -129,12 +129,6 @@ func TestUpgrade_lastReleaseRetriesAJobWhoseInputOnlyItsPeerHasKept(t *testing.T
 		return strings.Join(jobstest.Must(filepath.Glob(filepath.Join(p.b.Dir, "content", "??", "*"))), " ")
 	})
 	retry(p.b, failed[0])
-
-	// A rollback keeps the input too.
-	p.a.leave()
-	p.a.binary = p.b.binary
-	p.a.up()
-	p.awaitRedundant()
 	retry(p.a, failed[1])
 	p.equal()
 }

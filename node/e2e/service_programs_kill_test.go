@@ -16,13 +16,14 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/content"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
 
 // blobSizes includes sizes that are stored in the database and sizes that are stored as files.
-var blobSizes = []int{0, 10, 4096, 4097, 20_000}
+var blobSizes = []int{0, 10, 4096, 4097, 40_000}
 
 // inputOf and outputOf return the input and output of the job with the given numeric name. Their
 // sizes vary.
@@ -178,16 +179,16 @@ func (l *programLedger) check(t testing.TB, n *harness.Node) (open int) {
 		harness.Decode(t, n.Must(http.StatusOK, "GET", "/v1/jobs?limit=1000&after="+url.QueryEscape(after), nil), &page)
 		for _, j := range page.Jobs {
 			got[j.ID] = j
-			need := ""
+			need, maxInDatabase := "", content.SmallBytes
 			switch j.State {
 			case "completed":
 				if need = outputOf(j.Name); j.Value != harness.Chain(need, 1) {
 					t.Errorf("job %s has the value %s, want that of its output", j.Name, j.Value)
 				}
 			case "queued", "leased", "failed":
-				need = inputOf(j.Name)
+				need, maxInDatabase = inputOf(j.Name), content.MediumBytes
 			}
-			if len(need) > 4096 {
+			if len(need) > maxInDatabase {
 				files = append(files, harness.Chain(need, 1))
 			}
 			if j.State == "queued" || j.State == "leased" {
