@@ -52,7 +52,7 @@ func TestGroupKill_slotsReturnAfterFifteenMinutes(t *testing.T) {
 		time.Sleep(15*time.Minute - 1)
 		synctest.Wait()
 		w.wantFree(2)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		synctest.Wait()
 		w.wantFree(4)
 
