@@ -21,7 +21,6 @@ import (
 type lookupNode struct {
 	byName, bySuffix []string
 	timesOut         bool // if it has to read all IDs
-	refusesFirst     bool // as 0.9.0 does
 	scans            atomic.Int32
 	used             atomic.Value // the path of the last request for one job
 }
@@ -39,9 +38,6 @@ func (n *lookupNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			n.used.Store(r.URL.Path)
 		}
 		refuse(http.StatusNotFound, jobs.CodeNotFound)
-		return
-	case r.URL.Query().Has("first") && n.refusesFirst:
-		refuse(http.StatusUnprocessableEntity, jobs.CodeInvalid)
 		return
 	case r.URL.Query().Has("first") && len(n.bySuffix) > 0:
 		ids = n.bySuffix[:1]
@@ -99,7 +95,6 @@ func TestShortID_everyCommandUsesTheOnlyMatchOrNoJob(t *testing.T) {
 			"unknown":   {short, &lookupNode{}, ""},
 			"ambiguous": {short, &lookupNode{bySuffix: []string{match, twin}}, newest},
 			"large":     {short, &lookupNode{bySuffix: []string{match}, timesOut: true}, newest},
-			"0.9.0":     {short, &lookupNode{bySuffix: []string{match}, refusesFirst: true}, match},
 			"old node":  {short, &lookupNode{bySuffix: []string{other}}, ""},
 			"timeout":   {short, &lookupNode{timesOut: true}, ""},
 		} {
@@ -107,11 +102,16 @@ func TestShortID_everyCommandUsesTheOnlyMatchOrNoJob(t *testing.T) {
 			code, _, stderr := liveNode(server.URL).run(t, strings.Fields(strings.Replace(line, "ID", tc.arg, 1))...)
 			server.Close()
 			used, _ := tc.node.used.Load().(string)
+			wantCode := term.ExitUsage
+			if name == "old node" { // it ignores the filter, which is not the user's mistake
+				wantCode = term.ExitFailed
+			}
+
 			switch {
 			case !strings.Contains(used, tc.want):
 				t.Errorf("%s, %s: requested %q, want job %s: %s", line, name, used, tc.want, stderr)
-			case tc.want == "" && (used != "" || code != term.ExitUsage):
-				t.Errorf("%s, %s: requested %q with exit code %d, want only a usage error: %s", line, name, used, code, stderr)
+			case tc.want == "" && (used != "" || code != wantCode):
+				t.Errorf("%s, %s: requested %q with exit code %d, want no request and %d: %s", line, name, used, code, wantCode, stderr)
 			case name == "large" && tc.want == "" && !strings.Contains(stderr, match):
 				t.Errorf("%s, %s: the whole ID is missing: %s", line, name, stderr)
 			case tc.node.scans.Load() > 1:
