@@ -332,7 +332,7 @@ func TestRestore_flippedBitInBlobOrHeaderLeavesNothing(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
 	s := storetest.Open(t, data, store.Options{})
-	input := bytes.Repeat([]byte("input "), 1000)
+	input := bytes.Repeat([]byte("input "), 8000)
 	submit(t, s, 1, input)
 	submit(t, s, 2, bytes.Repeat([]byte("large"), 1<<20)) // streamed instead of buffered
 	file := filepath.Join(t.TempDir(), "copy")
