@@ -116,6 +116,13 @@ func checkRestored(t *testing.T, dir string, clients, most int) (found, files in
 	if strings.Contains(log.String(), "missing on this disk") {
 		t.Errorf("the restored store lacks blobs:\n%s", log.String())
 	}
+
+	// HoldContent makes a file of a medium blob, so list the files first.
+	have, err := filepath.Glob(filepath.Join(dir, "content", "??", "*"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	needed := map[jobs.Value]bool{}
 	check := func(id jobs.ID, want []byte, f jobs.File, err error) {
 		t.Helper()
@@ -151,15 +158,14 @@ func checkRestored(t *testing.T, dir string, clients, most int) (found, files in
 					t.Fatalf("the file of job %v: %v", id, err)
 				}
 				held.Release()
-				if len(came) > content.SmallBytes { // HoldContent has made a file of a medium one
+				if len(came) > content.MediumBytes {
 					needed[held.Content().Sum] = true
 				}
 			}
 		}
 	}
-	have, err := filepath.Glob(filepath.Join(dir, "content", "??", "*"))
-	if err != nil || len(have) != len(needed) {
-		t.Errorf("%d files, and %d are needed (%v)", len(have), len(needed), err)
+	if len(have) != len(needed) {
+		t.Errorf("%d files, and %d are needed", len(have), len(needed))
 	}
 	for _, name := range have {
 		if fi, err := os.Stat(name); err != nil || fi.Mode().Perm() != 0o600 {
