@@ -2,6 +2,8 @@ package main
 
 import (
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"testing/fstest"
 )
@@ -9,6 +11,16 @@ import (
 func TestApply_everyMutantFindsItsText(t *testing.T) {
 	if _, err := apply(os.DirFS("../.."), mutants); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// go test succeeds if its pattern selects nothing.
+func TestPackages_haveTestsOfMutants(t *testing.T) {
+	for _, dir := range packages {
+		source, err := os.ReadFile(filepath.Join("../..", dir, "mutants_test.go"))
+		if !strings.Contains(string(source), testSuffix+"(t *testing.T)") {
+			t.Errorf("%s has no test whose name ends with %s: %v", dir, testSuffix, err)
+		}
 	}
 }
 
