@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store/dbtest"
 )
 
@@ -138,7 +139,7 @@ func (slowLog) Write(line []byte) (int, error) {
 
 func TestNew_extendsTimeoutWhileTheStoreOpens(t *testing.T) {
 	openNode(t, Parts{}, nil) // the first store configures SQLite's locks, which must precede sql.Open
-	schema9, err := os.ReadFile("../jobs/store/testdata/v9.sql")
+	schema9, err := os.ReadFile(jobstest.Path("jobs/store/testdata/v9.sql"))
 	if err != nil {
 		t.Fatal(err)
 	}

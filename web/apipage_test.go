@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/getkin/kin-openapi/openapi3"
+
+	"workmanager/jobs/jobstest"
 )
 
 // TestAPIPage holds docs/api.md to openapi.yaml, which it is made of: go test ./web
@@ -32,11 +34,11 @@ func TestAPIPage(t *testing.T) {
 		}
 	}
 	if *update {
-		if err := os.WriteFile("docs/api.md", []byte(want), 0o644); err != nil {
+		if err := os.WriteFile(jobstest.Path("web/docs/api.md"), []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got := readFile(t, "docs/api.md")
+	got := readFile(t, jobstest.Path("web/docs/api.md"))
 	if string(got) != want {
 		t.Errorf("docs/api.md is not what openapi.yaml says; run go test ./web -run APIPage -update")
 	}

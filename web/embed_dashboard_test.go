@@ -99,7 +99,7 @@ func body(t *testing.T, resp *http.Response) string {
 func assetNames(t *testing.T) []string {
 	t.Helper()
 	var names []string
-	err := fs.WalkDir(os.DirFS("assets"), ".", func(name string, d fs.DirEntry, err error) error {
+	err := fs.WalkDir(os.DirFS(jobstest.Path("web/assets")), ".", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			names = append(names, name)
 		}
@@ -187,7 +187,7 @@ func TestDocuments(t *testing.T) {
 func TestDocuments_are_the_files(t *testing.T) {
 	h := pageServer(t, fixedStatus{})
 	for target, file := range map[string]string{"/": "assets/index.html", "/docs": "assets/docs.html", "/v1/openapi.yaml": "openapi.yaml", "/openapi.json": "openapi.json", "/assets/app.js": "assets/app.js"} {
-		want := readFile(t, file)
+		want := readFile(t, jobstest.Path("web", file))
 		if got := body(t, get(h, "GET", target)); got != string(want) {
 			t.Errorf("GET %s is not %s", target, file)
 		}
@@ -231,7 +231,7 @@ func TestAssets_keep_to_the_policy(t *testing.T) {
 		if strings.HasPrefix(name, "lib/") { // whose bytes TestLibraries pins; a browser test has them under the policy
 			continue
 		}
-		raw := readFile(t, "assets/"+name)
+		raw := readFile(t, jobstest.Path("web/assets", name))
 		text := strings.ReplaceAll(string(raw), ` xmlns="http://www.w3.org/2000/svg"`, "")
 		for what, bad := range map[string]*regexp.Regexp{"a foreign origin": foreign, "inline script or style": inline, "markup made from a string": markup, "a path that a proxy's prefix breaks": absolute} {
 			if what == "inline script or style" && !strings.HasSuffix(name, ".html") {
@@ -252,7 +252,7 @@ func TestAssets_keep_to_the_policy(t *testing.T) {
 // TestLibraries holds the libraries to the sums that web/lib-build wrote with
 // them, and to their licences: nobody edits them here.
 func TestLibraries(t *testing.T) {
-	sums := readFile(t, "assets/lib/SHA256SUMS")
+	sums := readFile(t, jobstest.Path("web/assets/lib/SHA256SUMS"))
 	listed := map[string]string{"lib/SHA256SUMS": ""}
 	for line := range strings.Lines(string(sums)) {
 		sum, name, _ := strings.Cut(strings.TrimSpace(line), "  ")
@@ -262,7 +262,7 @@ func TestLibraries(t *testing.T) {
 		if !strings.HasPrefix(name, "lib/") {
 			continue
 		}
-		text := readFile(t, "assets/"+name)
+		text := readFile(t, jobstest.Path("web/assets", name))
 		want, ok := listed[name]
 		if got := fmt.Sprintf("%x", sha256.Sum256(text)); !ok || want != "" && got != want {
 			t.Errorf("assets/%s has the sum %s, SHA256SUMS says %q: run npm ci && npm run build in web/lib-build", name, got, want)
@@ -272,8 +272,8 @@ func TestLibraries(t *testing.T) {
 	for name := range listed {
 		t.Errorf("assets/%s is in SHA256SUMS and not there", name)
 	}
-	licences := readFile(t, "assets/lib/LICENSES.txt")
-	versions := readFile(t, "lib-build/package.json")
+	licences := readFile(t, jobstest.Path("web/assets/lib/LICENSES.txt"))
+	versions := readFile(t, jobstest.Path("web/lib-build/package.json"))
 	for _, m := range regexp.MustCompile(`"(htm|preact)": "([^"]+)"`).FindAllStringSubmatch(string(versions), -1) {
 		if !strings.Contains(string(licences), m[1]+" "+m[2]+"\n") {
 			t.Errorf("LICENSES.txt does not have %s %s", m[1], m[2])
@@ -291,7 +291,7 @@ func TestDashboard_is_small(t *testing.T) {
 		case "docs.html", "docs.js", "docs.css", "login.html", "login.js", "theme.js", "LICENSES.txt", "SHA256SUMS":
 			continue // other pages
 		}
-		sum += len(readFile(t, "assets/"+name))
+		sum += len(readFile(t, jobstest.Path("web/assets", name)))
 	}
 
 	if sum > most {
@@ -308,7 +308,7 @@ func TestDashboard_hangs_together(t *testing.T) {
 		if path.Ext(name) != ".js" || strings.HasPrefix(name, "lib/") || name == "docs.js" || name == "login.js" {
 			continue
 		}
-		text := readFile(t, "assets/"+name)
+		text := readFile(t, jobstest.Path("web/assets", name))
 		all.Write(text)
 	}
 	page := all.String()

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -145,7 +146,7 @@ func TestSearch(t *testing.T) {
 			{"api", "(?m)^\\| (?:\\d+ \\| )?`([a-z]+_[a-z_]+)` \\| (?:\\d+ )?"},
 		} {
 			var names []string
-			for _, m := range regexp.MustCompile(c.pattern).FindAllSubmatch(readFile(t, "docs/"+c.page+".md"), -1) {
+			for _, m := range regexp.MustCompile(c.pattern).FindAllSubmatch(readFile(t, jobstest.Path("web/docs/"+c.page+".md")), -1) {
 				names = append(names, string(m[1]))
 			}
 			if len(names) < 10 {
@@ -198,7 +199,7 @@ func TestSearch(t *testing.T) {
 
 	t.Run("each page has the box", func(t *testing.T) {
 		for _, file := range manualPages(t) {
-			if !strings.Contains(body(t, get(h, "GET", "/"+file)), `role="search" action="search"`) {
+			if !strings.Contains(body(t, get(h, "GET", "/docs/"+filepath.Base(file))), `role="search" action="search"`) {
 				t.Errorf("%s has no search box", file)
 			}
 		}

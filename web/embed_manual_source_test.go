@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"workmanager/jobs/jobstest"
 )
 
 var (
@@ -17,7 +19,7 @@ var (
 
 func readSource(t *testing.T, fromRoot string) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", fromRoot))
+	text, err := os.ReadFile(jobstest.Path(fromRoot))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +30,7 @@ func TestManual_namesOnlyCodeThatExists(t *testing.T) {
 	for _, page := range []string{"web/docs/design.md", "web/docs/go-client.md", ".github/CONTRIBUTING.md"} {
 		text := readSource(t, page)
 		for _, m := range sourcePath.FindAllStringSubmatch(text, -1) {
-			if found, _ := filepath.Glob(filepath.Join("..", m[1])); len(found) == 0 {
+			if found, _ := filepath.Glob(jobstest.Path(m[1])); len(found) == 0 {
 				t.Errorf("%s names %s, which does not exist", page, m[1])
 			}
 		}
@@ -46,10 +48,10 @@ func TestManual_namesOnlyCodeThatExists(t *testing.T) {
 }
 
 func TestManual_namesOnlyGoExamplesThatExist(t *testing.T) {
-	files, _ := filepath.Glob("client/example*_test.go")
+	files, _ := filepath.Glob(jobstest.Path("web/client/example*_test.go"))
 	var source strings.Builder
 	for _, file := range files {
-		source.WriteString(readSource(t, filepath.Join("web", file)))
+		source.Write(readFile(t, file))
 	}
 	page := readSource(t, "web/docs/go-client.md")
 	for _, m := range regexp.MustCompile("`(Example\\w+)`").FindAllStringSubmatch(page, -1) {

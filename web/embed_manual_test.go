@@ -11,24 +11,24 @@ import (
 )
 
 func TestManual_linksEveryScreenshot(t *testing.T) {
-	text := string(readFile(t, "../README.md"))
+	text := string(readFile(t, jobstest.Path("README.md")))
 	for _, page := range manualPages(t) {
 		text += string(readFile(t, page))
 	}
-	screenshots, err := filepath.Glob("screenshots/*")
+	screenshots, err := filepath.Glob(jobstest.Path("web/screenshots/*"))
 	if err != nil || len(screenshots) == 0 {
 		t.Fatalf("no screenshots: %v", err)
 	}
 	for _, file := range screenshots {
-		if !strings.Contains(text, file) {
-			t.Errorf("no page links to web/%s: add a link, or delete the file", file)
+		if !strings.Contains(text, "screenshots/"+filepath.Base(file)) {
+			t.Errorf("no page links to %s: add a link, or delete the file", file)
 		}
 	}
 }
 
 func manualPages(t *testing.T) []string {
 	t.Helper()
-	files, err := filepath.Glob("docs/*.md")
+	files, err := filepath.Glob(jobstest.Path("web/docs/*.md"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no pages: %v", err)
 	}
@@ -69,7 +69,7 @@ func TestManual_opensAtTheIndex(t *testing.T) {
 			t.Errorf("%s lacks %s", target, link)
 		}
 	}
-	if !strings.Contains(string(readFile(t, "../README.md")), "](web/docs/index.md)") {
+	if !strings.Contains(string(readFile(t, jobstest.Path("README.md"))), "](web/docs/index.md)") {
 		t.Error("README.md has no link to the index")
 	}
 }
@@ -120,10 +120,10 @@ func TestManual_servesImagesWithTheirTypes(t *testing.T) {
 // A worker exits after its --cutoff-timeout, so it outlasts an outage only if something starts it again.
 func TestManual_restartsEveryWorker(t *testing.T) {
 	for file, want := range map[string]string{
-		"../scripts/container/compose.yaml":           "restart: unless-stopped",
-		"../scripts/container/kubernetes-worker.yaml": "kind: Deployment",
+		"scripts/container/compose.yaml":           "restart: unless-stopped",
+		"scripts/container/kubernetes-worker.yaml": "kind: Deployment",
 	} {
-		if !strings.Contains(string(readFile(t, file)), want) {
+		if !strings.Contains(readSource(t, file), want) {
 			t.Errorf("%s lacks %q", file, want)
 		}
 	}
@@ -148,7 +148,7 @@ func TestManual_restartsEveryWorker(t *testing.T) {
 func TestManual_storesNoStreamedBackupReadableByOthers(t *testing.T) {
 	indirect := regexp.MustCompile(`backup .*--out - \|.*>|exec .*backup .*--out - >`)
 	found := 0
-	for _, page := range jobstest.Must(filepath.Glob("docs/*.md")) {
+	for _, page := range manualPages(t) {
 		for block := range strings.SplitSeq(string(readFile(t, page)), "```") {
 			at := indirect.FindStringIndex(block)
 			if at == nil {
@@ -173,8 +173,8 @@ func TestManual(t *testing.T) {
 	link := regexp.MustCompile(`(?:href|src)="([^"]+)"`)
 	unrendered := regexp.MustCompile("```|\\|---|&lt;!--|\\]\\([a-z#]|(?m)^(<p>)?\\| |<script>|<style| style=")
 	for _, file := range manualPages(t) {
-		name := strings.TrimSuffix(file, ".md")
-		base := &url.URL{Path: "/" + name}
+		name := strings.TrimSuffix(filepath.Base(file), ".md")
+		base := &url.URL{Path: "/docs/" + name}
 		got := get(h, "GET", base.Path)
 		page, policy := body(t, got), got.Header.Get("Content-Security-Policy")
 		if got.StatusCode != 200 || !strings.Contains(page, "<h1 ") || !strings.HasPrefix(policy, "default-src 'none'") {

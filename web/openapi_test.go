@@ -19,6 +19,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/textfile"
 	"workmanager/web"
 	"workmanager/web/api"
@@ -43,7 +44,7 @@ type documented struct {
 func (documented) ServeHTTP(http.ResponseWriter, *http.Request) {}
 
 var loadAPIDoc = sync.OnceValues(func() (*apiDoc, error) {
-	doc, err := openapi3.NewLoader().LoadFromFile("openapi.yaml")
+	doc, err := openapi3.NewLoader().LoadFromFile(jobstest.Path("web/openapi.yaml"))
 	if err != nil {
 		return nil, fmt.Errorf("load openapi.yaml: %w", err)
 	}
@@ -354,7 +355,7 @@ func visit(schema *openapi3.SchemaRef, raw []byte) error {
 }
 
 func TestOpenAPI_is_valid(t *testing.T) {
-	doc, err := openapi3.NewLoader().LoadFromFile("openapi.yaml")
+	doc, err := openapi3.NewLoader().LoadFromFile(jobstest.Path("web/openapi.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -387,7 +388,7 @@ func TestOpenAPI_is_valid(t *testing.T) {
 // TestOpenAPI_json_is_fresh holds openapi.json to openapi.yaml. The binary has
 // no YAML parser, so the JSON is made here: go test ./web -run OpenAPI -update.
 func TestOpenAPI_json_is_fresh(t *testing.T) {
-	doc, err := openapi3.NewLoader().LoadFromFile("openapi.yaml")
+	doc, err := openapi3.NewLoader().LoadFromFile(jobstest.Path("web/openapi.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -402,11 +403,11 @@ func TestOpenAPI_json_is_fresh(t *testing.T) {
 	}
 	want.WriteByte('\n')
 	if *update {
-		if err := os.WriteFile("openapi.json", want.Bytes(), 0o644); err != nil {
+		if err := os.WriteFile(jobstest.Path("web/openapi.json"), want.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got := readFile(t, "openapi.json")
+	got := readFile(t, jobstest.Path("web/openapi.json"))
 	if !bytes.Equal(got, want.Bytes()) {
 		t.Errorf("openapi.json, %d bytes, is not what openapi.yaml makes, %d bytes; run go test ./web -run OpenAPI -update", len(got), want.Len())
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/web/client"
 )
@@ -22,7 +23,7 @@ func TestRelease_sameNumberEverywhere(t *testing.T) {
 		"clients/source/javascript/index.mjs":   fmt.Sprintf("export const VERSION = %q;", client.Version),
 		"docs/upgrading.md":                     fmt.Sprintf("| %s | this one | %d |", client.Version, store.LatestSchema()),
 	} {
-		text, err := os.ReadFile(path)
+		text, err := os.ReadFile(jobstest.Path("web", path))
 		if err != nil {
 			t.Fatal(err)
 		}

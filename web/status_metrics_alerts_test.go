@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/web/api"
 )
@@ -24,7 +25,7 @@ var (
 // alerts returns the rules of alerts.yml by their names, in the file's order.
 func alerts(t *testing.T) (names []string, rules map[string]string) {
 	t.Helper()
-	b := readFile(t, "alerts.yml")
+	b := readFile(t, jobstest.Path("web/alerts.yml"))
 	_, text, _ := strings.Cut(string(b), "\ngroups:")
 	rules = map[string]string{}
 	at := alertName.FindAllStringSubmatchIndex(text, -1)
@@ -47,7 +48,7 @@ func TestAlerts(t *testing.T) {
 	st.FailingSchedules = []api.FailingSchedule{{Name: "nightly"}}
 	st.Stranded = []api.Stranded{{Jobs: 3, Refusal: "VcpuLimitExceeded"}}
 	served := body(t, get(pageServer(t, fixedStatus{status: st}), "GET", "/metrics"))
-	book := readFile(t, "docs/alerts.md")
+	book := readFile(t, jobstest.Path("web/docs/alerts.md"))
 	names, rules := alerts(t)
 	if len(names) < 20 || len(rules) != len(names) {
 		t.Fatalf("%d alerts of %d names", len(names), len(rules))
@@ -275,10 +276,7 @@ func testRules(t *testing.T, interval, tests string) {
 	if err != nil {
 		t.Skip("promtool, of the package prometheus, is not installed: the alerts are not tried")
 	}
-	rules, err := filepath.Abs("alerts.yml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	rules := jobstest.Path("web/alerts.yml")
 	in := filepath.Join(t.TempDir(), "tests.yml")
 	if err := os.WriteFile(in, fmt.Appendf(nil, "rule_files: [%s]\nevaluation_interval: %s\ntests:\n%s", rules, interval, tests), 0o600); err != nil {
 		t.Fatal(err)

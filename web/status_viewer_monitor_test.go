@@ -57,7 +57,7 @@ func TestMonitor_seesEveryKindButNoJob(t *testing.T) {
 
 // kedaTrigger returns the request and the path into its JSON that the ScaledObject gives to KEDA.
 func kedaTrigger(t *testing.T) (target, valueLocation string) {
-	manifest, err := os.ReadFile("../scripts/container/kubernetes-worker.yaml")
+	manifest, err := os.ReadFile(jobstest.Path("scripts/container/kubernetes-worker.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@
 //	env.go       hides the user's settings and locale from the importing tests
 //	gc.go        makes the importing tests collect garbage as seldom as a node does
 //	kill.go      Kill, for a process ID that the test has read or computed
+//	path.go      Path, for a file of the repository
 //	queue.go     enqueues, leases and reports hash jobs
 //	race.go      whether the race detector is on
 //	wait.go      Eventually, Await and Poll, which wait for a state

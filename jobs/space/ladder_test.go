@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/space"
 )
 
@@ -78,7 +79,7 @@ func TestLadder_isInTheManual(t *testing.T) {
 	n.Files = space.Files{Disk: space.Disk{Total: total, Free: total, Inodes: inodes, FreeInodes: inodes}, MaxBytes: room}
 	wholes := map[string]int64{"files": room, "a client": room / 4, "database": maxStoreBytes, "free space": n.Disk.Reserve(), "inodes": inodes}
 
-	page, err := os.ReadFile("../../web/docs/limits.md")
+	page, err := os.ReadFile(jobstest.Path("web/docs/limits.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

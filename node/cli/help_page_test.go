@@ -10,12 +10,13 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/cli/internal/term"
 )
 
 // TestCLIPage checks that the manual's reference matches the help. -update rewrites it.
 func TestCLIPage(t *testing.T) {
-	const file = "../../web/docs/cli.md"
+	file := jobstest.Path("web/docs/cli.md")
 	want := cliPage()
 	if _, commands, _ := strings.Cut(want, "\n## workmanager "); regexp.MustCompile("\n\\| `--(output|token|since|no-progress)\\b").MatchString(commands) {
 		t.Error("a shared flag is repeated under a command")

@@ -29,7 +29,7 @@ func addBalancerName(t *testing.T, keys, ipA, ipB string) {
 // so consecutive requests reach different nodes.
 func startBalancer(t *testing.T, keys, addrA, addrB string) *harness.Node {
 	t.Helper()
-	_, config, _ := strings.Cut(harness.ReadText(t, "../../web/docs/pair.md"), "```haproxy\n")
+	_, config, _ := strings.Cut(harness.ReadText(t, jobstest.Path("web/docs/pair.md")), "```haproxy\n")
 	config, _, _ = strings.Cut(config, "```")
 	front, file := jobstest.ReserveAddr(t), filepath.Join(t.TempDir(), "haproxy.cfg")
 	config = strings.NewReplacer(":443", front, "10.0.0.1:5000", addrA, "10.0.0.2:5000", addrB, "/etc/haproxy", keys).Replace(config)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -28,12 +29,12 @@ func TestClients_packagesInstallAndRunAJob(t *testing.T) {
 		t.Skip("set WORKMANAGER_E2E_NPM to a directory with the npm packages of .ci/tools")
 	}
 	dist := t.TempDir()
-	harness.OutputIn(t, "../..", `scripts/packaging/clients.sh "$1" v1.2.3-rc.1`, dist)
+	harness.OutputIn(t, jobstest.Path(), `scripts/packaging/clients.sh "$1" v1.2.3-rc.1`, dist)
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
-	examples := harness.RepoPath("node/e2e/testdata/clients/installed")
+	examples := jobstest.Path("node/e2e/testdata/clients/installed")
 
 	harness.OutputIn(t, dist, `mkdir -p repo/web; cp -R "$1" repo/web; cd repo
-		git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -q -m test`, harness.RepoPath("web/clients"))
+		git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -q -m test`, jobstest.Path("web/clients"))
 	wheel := filepath.Join(dist, "workmanager-1.2.3rc1-py3-none-any.whl")
 	for name, source := range map[string]string{
 		"wheel": wheel,

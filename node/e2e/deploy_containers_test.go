@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/node/e2e/netsim"
@@ -139,7 +140,7 @@ func testCompose(t *testing.T, im *containerImage) {
 	shell := newUserShell(t, network.Host(hostIP(1)))
 	setup, use, _ := strings.Cut(manualBlock(t, "docker compose up"), "docker compose up -d\n")
 	const user = "1000" // neither root nor the image's user
-	shell.output(`cp "$1" .; id() { echo `+user+"; }\n"+setup+"chown -R "+user+" keys", harness.RepoPath("scripts/container/compose.yaml"))
+	shell.output(`cp "$1" .; id() { echo `+user+"; }\n"+setup+"chown -R "+user+" keys", jobstest.Path("scripts/container/compose.yaml"))
 	var project composeProject
 	parseJSON(t, shell.output("DOCKER_HOST=unix://$PWD/no-engine docker-compose config --format json"), &project)
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -22,7 +23,7 @@ func TestDeploy_workerUnit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "awk", "sed")
-	script, err := os.ReadFile("../../ec2/awscloud/testdata/userdata.sh")
+	script, err := os.ReadFile(jobstest.Path("ec2/awscloud/testdata/userdata.sh"))
 	if err != nil {
 		t.Fatal(err)
 	}

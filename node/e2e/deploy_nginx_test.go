@@ -70,7 +70,7 @@ func useClients(t *testing.T, env ...string) {
 	begin := func(argv ...string) *harness.Process {
 		return harness.LaunchBy(t, func(cmd *exec.Cmd) error {
 			cmd.Dir = dir
-			cmd.Env = append(append(cmd.Env, env...), "PYTHONPATH="+harness.RepoPath("web/clients"), "XDG_STATE_HOME="+dir, "XDG_CACHE_HOME="+dir)
+			cmd.Env = append(append(cmd.Env, env...), "PYTHONPATH="+jobstest.Path("web/clients"), "XDG_STATE_HOME="+dir, "XDG_CACHE_HOME="+dir)
 			return harness.StartHere(cmd)
 		}, argv[0], argv...)
 	}
@@ -82,7 +82,7 @@ func useClients(t *testing.T, env ...string) {
 		begin("python3", "-B", "-c", `import workmanager
 queue = workmanager.Client()
 print(queue.output(queue.submit("upper", open("input").read()), timeout=120).decode(), end="")`),
-		begin("node", "--input-type=module", "-e", `import { Client } from `+quoted(harness.RepoPath("web/clients/workmanager.mjs"))+`;
+		begin("node", "--input-type=module", "-e", `import { Client } from `+quoted(jobstest.Path("web/clients/workmanager.mjs"))+`;
 import { readFileSync } from "node:fs";
 const queue = new Client();
 process.stdout.write(await queue.output(await queue.submit("upper", readFileSync("input")), { timeout: 120 }));`),
@@ -159,7 +159,7 @@ func startReverseProxy(t *testing.T, keys string, tokens map[string]string, node
 	keystest.Issue(t, companyCA(t, company), onLoopback(keystest.Server("queue.example.com")), nil).
 		Write(t, filepath.Join(keys, "fullchain.pem"), filepath.Join(keys, "privkey.pem"))
 
-	_, config, _ := strings.Cut(harness.ReadText(t, "../../web/docs/pair.md"), "```nginx\n")
+	_, config, _ := strings.Cut(harness.ReadText(t, jobstest.Path("web/docs/pair.md")), "```nginx\n")
 	config, _, _ = strings.Cut(config, "```")
 	addr := jobstest.ReserveAddr(t)
 	config = strings.NewReplacer("443", addr, "10.0.0.1:5000", p.nodes[0].Addr, "10.0.0.2:5000", p.nodes[1].Addr, "/etc/nginx/workmanager", keys).Replace(config)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/client"
@@ -23,7 +24,7 @@ func TestDeploy_package(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "dpkg-deb", "git", "sha256sum")
-	if _, err := os.Stat("../../.git"); err != nil {
+	if _, err := os.Stat(jobstest.Path(".git")); err != nil {
 		t.Skipf("needs a git checkout: %v", err)
 	}
 	dir, err := os.MkdirTemp("/tmp", "package") // another user cannot enter a t.TempDir, or a private TMPDIR
@@ -40,12 +41,12 @@ func TestDeploy_package(t *testing.T) {
 			}
 		}
 	}
-	harness.OutputIn(t, "../..", `GOFLAGS="$(go env GOFLAGS) -trimpath=false" scripts/package --out "$1/dist" "$2"`, dir, "linux/"+runtime.GOARCH)
+	harness.OutputIn(t, jobstest.Path(), `GOFLAGS="$(go env GOFLAGS) -trimpath=false" scripts/package --out "$1/dist" "$2"`, dir, "linux/"+runtime.GOARCH)
 	harness.OutputIn(t, dir, `chmod 755 .; dpkg-deb -x dist/*.deb deb; mkdir tar; tar -xzf dist/*.tar.gz -C tar --strip-components=1`)
 
 	t.Run("one_version_in_all", func(t *testing.T) {
 		version := strings.TrimPrefix(harness.OutputIn(t, dir, `PATH= deb/usr/bin/workmanager --version`), "workmanager version ")
-		if want := harness.OutputIn(t, "../..", `git describe --tags --exact-match --match 'v[0-9]*' || git rev-parse --short=12 HEAD`); !strings.Contains(version, want) {
+		if want := harness.OutputIn(t, jobstest.Path(), `git describe --tags --exact-match --match 'v[0-9]*' || git rev-parse --short=12 HEAD`); !strings.Contains(version, want) {
 			t.Errorf("version %q, want %q in it", version, want)
 		}
 		name := "workmanager-" + version + "-linux-" + runtime.GOARCH
@@ -59,7 +60,7 @@ func TestDeploy_package(t *testing.T) {
 		}
 		prints(t, `dpkg-deb -f dist/*.deb Version`, debian)
 		prints(t, `tar/bin/workmanager version`, version, ", release "+client.Version)
-		isTagged := harness.OutputIn(t, "../..", `git tag --points-at HEAD 'v[0-9]*'`) != ""
+		isTagged := harness.OutputIn(t, jobstest.Path(), `git tag --points-at HEAD 'v[0-9]*'`) != ""
 		if _, err := exec.LookPath("npm"); err == nil && !isTagged {
 			prints(t, "ls dist", "workmanager-"+client.Version+".tgz")
 		}
@@ -80,7 +81,7 @@ func TestDeploy_package(t *testing.T) {
 			prints(t, "cat "+root+"/lib/systemd/system/*", start+"node", start+"backup", "OnCalendar=daily")
 			prints(t, "cd "+root+"/share; cat bash-completion/*/workmanager zsh/*/_workmanager fish/*/workmanager.fish doc/workmanager/install.md",
 				"\n_workmanager() {", "#compdef workmanager", "complete -c workmanager", "# Install")
-			harness.OutputIn(t, "../..", `cmp web/alerts.yml "$1/share/workmanager/alerts.yml"`, filepath.Join(dir, root))
+			harness.OutputIn(t, jobstest.Path(), `cmp web/alerts.yml "$1/share/workmanager/alerts.yml"`, filepath.Join(dir, root))
 		}
 	})
 
@@ -111,7 +112,7 @@ func TestDeploy_package(t *testing.T) {
 		prints(t, `. `+settings+`; ! WORKMANAGER_KEYS=root$WORKMANAGER_KEYS `+start, "root/etc/workmanager/keys: no such directory")
 
 		for _, page := range []string{"install.md", "pair.md"} {
-			_, enable, _ := strings.Cut(harness.ReadText(t, "../../web/docs/"+page), "systemctl enable --now ")
+			_, enable, _ := strings.Cut(harness.ReadText(t, jobstest.Path("web/docs", page)), "systemctl enable --now ")
 			enable, _, _ = strings.Cut(enable, "\n")
 			prints(t, links+` -delete; systemctl --root=root enable `+enable+`; `+links, units...)
 		}

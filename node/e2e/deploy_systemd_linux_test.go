@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -23,7 +24,7 @@ func TestDeploy_nodeUnitSandboxesItsWorkers(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, true, "gcc")
 	bootSystemd(t, "boot.sh", "RESULT operator /job nobody no-keys\nBACKUP recorded\n",
-		"../../scripts/workmanager.service", "../../scripts/deploy/workmanager-backup.service")
+		jobstest.Path("scripts/workmanager.service"), jobstest.Path("scripts/deploy/workmanager-backup.service"))
 }
 
 // TestDeploy_instanceUnitLetsHandlersWork runs a stand-in for a handler under real systemd, in the unit
@@ -32,7 +33,7 @@ func TestDeploy_instanceUnitLetsHandlersWork(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, true, "/usr/bin/python3")
-	bootSystemd(t, "instance.sh", "RESULT workmanager-worker eu-central-1 eu-central-1 E: no such package\n", "../../ec2/awscloud/testdata/userdata-handlers.sh")
+	bootSystemd(t, "instance.sh", "RESULT workmanager-worker eu-central-1 eu-central-1 E: no such package\n", jobstest.Path("ec2/awscloud/testdata/userdata-handlers.sh"))
 }
 
 // bootSystemd runs a script of testdata/unit as process 1 of new namespaces, beside the binary and

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -70,7 +71,7 @@ func TestDeploy_nodeUnit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "systemd-analyze")
-	for _, name := range []string{"../../scripts/workmanager.service", "../../scripts/deploy/workmanager-backup.service"} {
+	for _, name := range []string{jobstest.Path("scripts/workmanager.service"), jobstest.Path("scripts/deploy/workmanager-backup.service")} {
 		b, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -26,8 +27,8 @@ func TestUpgrade_goProgramsOfTheLastReleaseCompile(t *testing.T) {
 	page := released("web/docs/go-client.md")
 	_, testSection, _ := strings.Cut(page, "## Test a handler")
 	files := map[string]string{
-		"go.mod":              strings.Replace(codeBlock(page, "go.mod"), "HOST/OWNER/workmanager COMMIT", harness.RepoPath("."), 1),
-		"go.sum":              harness.ReadText(t, harness.RepoPath("go.sum")),
+		"go.mod":              strings.Replace(codeBlock(page, "go.mod"), "HOST/OWNER/workmanager COMMIT", jobstest.Path(), 1),
+		"go.sum":              harness.ReadText(t, jobstest.Path("go.sum")),
 		"manual/main.go":      codeBlock(page, "go"),
 		"manual/main_test.go": codeBlock(testSection, "go"),
 		"worker/main.go":      released("web/client/examples/worker/main.go"),

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -50,7 +51,7 @@ func buildCommit(t *testing.T, commit string) string {
 	}
 	source := filepath.Join(cache, "workmanager-e2e", hash)
 	if _, err := os.Stat(source); err != nil {
-		extractCommit(t, harness.RepoPath("."), commit, source)
+		extractCommit(t, jobstest.Path(), commit, source)
 	}
 	lock, err := os.Open(source)
 	if err != nil {

@@ -23,10 +23,9 @@ import (
 	"workmanager/node/e2e/harness"
 )
 
-const (
-	alertsPage   = "../../web/docs/alerts.md"
-	alertTimeout = 2 * time.Minute
-)
+var alertsPage = jobstest.Path("web/docs/alerts.md")
+
+const alertTimeout = 2 * time.Minute
 
 var (
 	prometheusConfig = regexp.MustCompile("(?s)```yaml\n(# prometheus.yml\n.*?)```")
@@ -46,7 +45,7 @@ func startPrometheus(t *testing.T, dir string, p *closedPair) *prometheusServer 
 	config := prometheusConfig.FindStringSubmatch(harness.ReadText(t, alertsPage))[1]
 	config = strings.NewReplacer("10.0.0.1:5000", p.addr["a"], "10.0.0.2:5000", p.addr["b"], "15s", "1s").Replace(config)
 	harness.WriteText(t, filepath.Join(dir, "prometheus.yml"), config)
-	harness.WriteText(t, filepath.Join(dir, "alerts.yml"), alertWait.ReplaceAllString(harness.ReadText(t, "../../web/alerts.yml"), "$1 0s"))
+	harness.WriteText(t, filepath.Join(dir, "alerts.yml"), alertWait.ReplaceAllString(harness.ReadText(t, jobstest.Path("web/alerts.yml")), "$1 0s"))
 	s := &prometheusServer{t: t, addr: jobstest.ReserveAddr(t)}
 	harness.Launch(t, "prometheus", "prometheus", "--config.file", filepath.Join(dir, "prometheus.yml"),
 		"--storage.tsdb.path", t.TempDir(), "--web.listen-address", s.addr)

@@ -226,7 +226,7 @@ func TestDocs_interruptedLongJobProcessesEachRowOnce(t *testing.T) {
 	startWorker := func(name string, argv []string) *harness.Process {
 		return harness.LaunchBy(t, func(cmd *exec.Cmd) error {
 			cmd.Dir = dir
-			cmd.Env = append(cmd.Env, "WORKMANAGER_NODE="+n.URL(""), "PYTHONPATH="+harness.RepoPath("web/clients"))
+			cmd.Env = append(cmd.Env, "WORKMANAGER_NODE="+n.URL(""), "PYTHONPATH="+jobstest.Path("web/clients"))
 			return harness.StartHere(cmd)
 		}, name, argv...)
 	}

@@ -29,14 +29,14 @@ func TestDocs_goClientExampleRuns(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "go")
-	page := harness.ReadText(t, "../../web/docs/go-client.md")
+	page := harness.ReadText(t, jobstest.Path("web/docs/go-client.md"))
 	_, testSection, _ := strings.Cut(page, "## Test a handler")
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"main.go":      codeBlock(page, "go"),
 		"main_test.go": codeBlock(testSection, "go"),
-		"go.mod":       strings.Replace(codeBlock(page, "go.mod"), "HOST/OWNER/workmanager COMMIT", harness.RepoPath("."), 1),
-		"go.sum":       harness.ReadText(t, "../../go.sum"),
+		"go.mod":       strings.Replace(codeBlock(page, "go.mod"), "HOST/OWNER/workmanager COMMIT", jobstest.Path(), 1),
+		"go.sum":       harness.ReadText(t, jobstest.Path("go.sum")),
 	} {
 		harness.WriteText(t, filepath.Join(dir, name), text)
 	}

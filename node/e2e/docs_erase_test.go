@@ -22,7 +22,7 @@ import (
 	"workmanager/web/client"
 )
 
-const jobsPage = "../../web/docs/jobs.md"
+var jobsPage = jobstest.Path("web/docs/jobs.md")
 
 // erasedCustomer is part of every text of the customer that the tests delete.
 const erasedCustomer = "zebulon"
@@ -130,7 +130,7 @@ func (p *pipeline) outlastAnOutage(t *testing.T) {
 		printf %s "$1/cli" | workmanager enqueue --kind publish --label outage -
 		curl -fsS --cacert "$WORKMANAGER_CA" --oauth2-bearer "$WORKMANAGER_TOKEN" -d "$1/curl" "${WORKMANAGER_NODE%,*}/v1/kinds/publish/jobs?label=outage"
 		printf %s "$1/schedule" | workmanager schedule set --cron @yearly --kind publish --label outage yearly -
-		workmanager schedule run yearly`, "sh", gallery.URL, harness.RepoPath("web/clients/workmanager.mjs"))
+		workmanager schedule run yearly`, "sh", gallery.URL, jobstest.Path("web/clients/workmanager.mjs"))
 
 	list, _, err := p.web.Find(t.Context(), client.Search{JobFilter: api.JobFilter{Label: "outage"}})
 	if err != nil || len(list.Jobs) != 6 {
@@ -204,7 +204,7 @@ func TestDocs_recipesForA429AndAFanOut(t *testing.T) {
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	dir := t.TempDir()
 	harness.WriteText(t, filepath.Join(dir, "polite.py"), sourceFiles(t, jobsPage)["polite.py"])
-	harness.WriteText(t, filepath.Join(dir, "fanout.py"), sourceFiles(t, "../../web/docs/scheduling.md")["fanout.py"])
+	harness.WriteText(t, filepath.Join(dir, "fanout.py"), sourceFiles(t, jobstest.Path("web/docs/scheduling.md"))["fanout.py"])
 
 	command := append([]string{"WORKMANAGER_NODE=" + n.URL("")}, pythonCommand("check_application_recipes.py")...)
 	harness.OutputIn(t, dir, `env "$@"`, command...)

@@ -24,6 +24,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -232,15 +233,15 @@ func monitoredProject(t *testing.T, npm string) string {
 	modules := filepath.Join(dir, "node_modules")
 	err := errors.Join(
 		os.CopyFS(dir, os.DirFS("testdata/monitoring")),
-		os.CopyFS(dir, os.DirFS("../../web/clients")),
-		os.CopyFS(filepath.Join(modules, "workmanager"), os.DirFS("../../web/clients")),
+		os.CopyFS(dir, os.DirFS(jobstest.Path("web/clients"))),
+		os.CopyFS(filepath.Join(modules, "workmanager"), os.DirFS(jobstest.Path("web/clients"))),
 		os.Symlink(filepath.Join(npm, "node_modules/@sentry"), filepath.Join(modules, "@sentry")),
 		os.Symlink(filepath.Join(npm, "node_modules/@opentelemetry"), filepath.Join(modules, "@opentelemetry")),
 	)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, source := range sourceFiles(t, "../../web/docs/monitoring.md") {
+	for name, source := range sourceFiles(t, jobstest.Path("web/docs/monitoring.md")) {
 		harness.WriteText(t, filepath.Join(dir, name), source)
 	}
 	return dir

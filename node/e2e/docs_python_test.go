@@ -10,21 +10,22 @@ import (
 	"syscall"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
 
 // pythonCommand returns the command that runs a script of testdata/clients with the client on its path.
 func pythonCommand(script string, args ...string) []string {
-	path := "PYTHONPATH=.:" + harness.RepoPath("web/clients")
-	return append([]string{"env", path, "python3", "-B", harness.RepoPath("node/e2e/testdata/clients/" + script)}, args...)
+	path := "PYTHONPATH=.:" + jobstest.Path("web/clients")
+	return append([]string{"env", path, "python3", "-B", jobstest.Path("node/e2e/testdata/clients/" + script)}, args...)
 }
 
 func TestDocs_pythonExamplesDoNoWorkAtImport(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "python3")
-	files, _ := filepath.Glob("../../web/client/examples/*.py") // the pattern is valid
+	files, _ := filepath.Glob(jobstest.Path("web/client/examples/*.py")) // the pattern is valid
 	harness.Launch(t, "check", pythonCommand("check_guards.py", slices.Concat(pages, files)...)...).MustSucceed()
 }
 
@@ -85,7 +86,7 @@ func TestDocs_stepsAndFanOutWithKeys(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	f := newProcessFleet(t, nil)
-	harness.WriteText(t, filepath.Join(f.dir, "steps.py"), sourceFiles(t, "../../web/docs/scheduling.md")["steps.py"])
+	harness.WriteText(t, filepath.Join(f.dir, "steps.py"), sourceFiles(t, jobstest.Path("web/docs/scheduling.md"))["steps.py"])
 
 	serves := strings.TrimSpace(f.run("operator", harness.Binary, "token", "create", "--keys", f.keys, "--name", "builder", "--serves", "build"))
 	harness.Poll(t, harness.SyncTimeout, "a accepts the token", func() string { return f.a.Answers(serves, "GET", "/v1/status", http.StatusOK) })

@@ -23,7 +23,7 @@ import (
 func TestDocs_readmeFirstScreen(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, false, "bash", "curl", "python3")
-	readme := harness.ReadText(t, "../../README.md")
+	readme := harness.ReadText(t, jobstest.Path("README.md"))
 	var lines []string
 	for _, m := range harness.CodeBlock.FindAllStringSubmatch(readme, -1) {
 		lines = append(lines, strings.Split(m[3], "\n")...)
@@ -101,7 +101,7 @@ func TestDocs_curlThatSavesUsesFail(t *testing.T) {
 // readmeWorker saves the README's Python worker, and returns a shell command that runs it as the README does.
 func readmeWorker(t *testing.T) string {
 	t.Helper()
-	readme, dir := harness.RepoPath("README.md"), t.TempDir()
+	readme, dir := jobstest.Path("README.md"), t.TempDir()
 	command := regexp.MustCompile(`(?m)^(.* python3 .*) &$`).FindStringSubmatch(harness.ReadText(t, readme))
 	if command == nil {
 		t.Fatal("the README starts no Python worker")
@@ -110,6 +110,6 @@ func readmeWorker(t *testing.T) string {
 	for name, source := range sourceFiles(t, readme) {
 		harness.WriteText(t, filepath.Join(dir, name), source)
 	}
-	jobstest.Check(t, os.Symlink(harness.RepoPath("web"), filepath.Join(dir, "web")))
+	jobstest.Check(t, os.Symlink(jobstest.Path("web"), filepath.Join(dir, "web")))
 	return "cd " + shellWord(dir) + "; exec env " + command[1]
 }

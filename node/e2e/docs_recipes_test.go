@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -17,7 +18,7 @@ import (
 // sectionOf returns the text of the manual below a heading.
 func sectionOf(t *testing.T, page, heading string) string {
 	t.Helper()
-	_, text, found := strings.Cut(harness.ReadText(t, "../../web/docs", page), "\n## "+heading+"\n")
+	_, text, found := strings.Cut(harness.ReadText(t, jobstest.Path("web/docs", page)), "\n## "+heading+"\n")
 	if !found {
 		t.Fatalf("%s has no section %q", page, heading)
 	}
@@ -96,7 +97,7 @@ func TestDocs_jobWithoutWorkerIsExplained(t *testing.T) {
 
 	out := n.shell("export WORKMANAGER_OUTPUT=table\n" + recipesOf(t, "troubleshooting.md", "A job waits", 1)[0])
 
-	shown := harness.ShownOutputs(t, "../../web/docs/troubleshooting.md")[`job explain "$id"`]
+	shown := harness.ShownOutputs(t, jobstest.Path("web/docs/troubleshooting.md"))[`job explain "$id"`]
 	if reason, _, _ := strings.Cut(shown, "\n"); reason == "" || !strings.Contains(out, reason) {
 		t.Errorf("got %q, want the reason %q", out, reason)
 	}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
 )
@@ -77,7 +78,7 @@ func TestScreenshots_service(t *testing.T) {
 	dir := shotsDir(t)
 	harness.Need(t, false, "python3")
 	p := newPair(t, "--workers", "0")
-	shop := harness.Launch(t, "shop", "env", "PYTHONPATH=../../web/clients", "python3", "-B", "testdata/shop.py", p.a.URL(""))
+	shop := harness.Launch(t, "shop", "env", "PYTHONPATH="+jobstest.Path("web/clients"), "python3", "-B", "testdata/shop.py", p.a.URL(""))
 	harness.Pause(time.Duration(harness.EnvInt(t, "WORKMANAGER_E2E_SHOTS_AFTER", 3600)) * time.Second)
 	b := browse(t, p.a.URL("/"))
 	b.shootPage(dir, "#/", ".plot", "busy-light", "busy-dark", "busy-phone")
@@ -145,7 +146,7 @@ func shotsDir(t *testing.T) string {
 		t.Skip("measurement: takes pictures only where WORKMANAGER_E2E_SHOTS names a folder")
 	}
 	if !filepath.IsAbs(dir) {
-		dir = filepath.Join("..", "..", dir)
+		dir = jobstest.Path(dir)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)

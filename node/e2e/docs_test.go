@@ -18,14 +18,15 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
 
-// pages are those for people, from this folder.
+// pages are those for people.
 var pages = func() []string {
-	manual, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
-	return append(manual, "../../README.md", "../../.github/CONTRIBUTING.md")
+	manual, _ := filepath.Glob(jobstest.Path("web/docs/*.md")) // the pattern is valid
+	return append(manual, jobstest.Path("README.md"), jobstest.Path(".github/CONTRIBUTING.md"))
 }()
 
 var (
@@ -42,7 +43,7 @@ func TestDocs_name_what_there_is(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	known := map[string]bool{"TestCase": true} // Django's
-	err := filepath.WalkDir("../..", func(path string, e fs.DirEntry, err error) error {
+	err := filepath.WalkDir(jobstest.Path(), func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -152,7 +153,7 @@ n=0 pids=
 	n := 0
 	shown := harness.ShownOutputs(t, page)
 	if strings.Contains(harness.ReadText(t, page), "(security.md#create-keys-and-tokens)") { // the reader follows the link first
-		b.WriteString(harness.CodeBlock.FindStringSubmatch(harness.ReadText(t, "../../web/docs/security.md"))[3])
+		b.WriteString(harness.CodeBlock.FindStringSubmatch(harness.ReadText(t, jobstest.Path("web/docs/security.md")))[3])
 	}
 	if page == applicationsPage { // the reader starts the tutorial's pair
 		b.WriteString("finish\n")
@@ -238,7 +239,7 @@ func pythonExports(t *testing.T, variable string) string {
 	t.Helper()
 	python := needTool(t, variable)
 	return fmt.Sprintf("export PATH=%s:$PATH PYTHONPATH=%s PYTHONDONTWRITEBYTECODE=1\n",
-		shellWord(filepath.Dir(python)), shellWord(harness.RepoPath("web/clients")))
+		shellWord(filepath.Dir(python)), shellWord(jobstest.Path("web/clients")))
 }
 
 // withoutCommands are the pages that have no commands, or whose commands another test runs.
@@ -254,7 +255,7 @@ func TestDocs_commands(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "unshare", "-n", "-p", "--mount-proc", "--fork", "true").CombinedOutput(); err != nil {
 		t.Skipf("unsupported: no network of its own can be had: %v: %s", err, out)
 	}
-	readme := harness.ReadText(t, "../../README.md")
+	readme := harness.ReadText(t, jobstest.Path("README.md"))
 	for _, page := range pages {
 		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
 			t.Parallel()
@@ -280,7 +281,7 @@ func TestDocs_commands(t *testing.T) {
 			text = strings.Replace(text, "n=0 pids=\n", "n=0 pids=\nserve './workmanager node'\n", 1) // pages are for whoever has one
 			for _, err := range []error{
 				os.WriteFile(filepath.Join(dir, "README.md"), []byte(readme), 0o600),
-				os.Symlink(harness.RepoPath("web"), filepath.Join(dir, "web")),
+				os.Symlink(jobstest.Path("web"), filepath.Join(dir, "web")),
 				os.Link(harness.Binary, filepath.Join(dir, "workmanager")),
 				os.WriteFile(filepath.Join(dir, "page.sh"), []byte(text), 0o600),
 			} {

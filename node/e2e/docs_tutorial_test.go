@@ -21,7 +21,7 @@ import (
 	"workmanager/web/api"
 )
 
-const tutorialPage = "../../web/docs/getting-started.md"
+var tutorialPage = jobstest.Path("web/docs/getting-started.md")
 
 // tutorialPair runs the tutorial's example of a pair.
 type tutorialPair struct {
@@ -37,7 +37,7 @@ func newTutorialPair(t *testing.T) *tutorialPair {
 	t.Helper()
 	p := &tutorialPair{t: t, dir: t.TempDir()}
 	if err := errors.Join(
-		os.Symlink(harness.RepoPath("web"), filepath.Join(p.dir, "web")),
+		os.Symlink(jobstest.Path("web"), filepath.Join(p.dir, "web")),
 		os.Symlink(harness.Binary, filepath.Join(p.dir, "workmanager")),
 	); err != nil {
 		t.Fatal(err)
@@ -212,7 +212,7 @@ func TestDocs_tutorialPair(t *testing.T) {
 	heavy(t)
 	harness.Need(t, false, "bash", "curl")
 	p := newTutorialPair(t)
-	files, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
+	files, _ := filepath.Glob(jobstest.Path("web/docs/*.md")) // the pattern is valid
 	for _, isCached := range []bool{false, true} {
 		a, b := p.startNodes()
 		ids := p.enqueue()
@@ -237,7 +237,7 @@ func TestDocs_tutorialPairScreens(t *testing.T) {
 	heavy(t)
 	harness.Need(t, false, "bash", "curl")
 	p := newTutorialPair(t)
-	files, _ := filepath.Glob("../../web/docs/*.md") // the pattern is valid
+	files, _ := filepath.Glob(jobstest.Path("web/docs/*.md")) // the pattern is valid
 	a, b := p.startNodes()
 	p.enqueue()
 

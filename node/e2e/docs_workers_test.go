@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -66,8 +67,8 @@ func TestDocs_httpWorkerCommands(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "bash", "curl", "gzip", "python3")
-	readme := harness.ReadText(t, "../../README.md")
-	_, section, found := strings.Cut(harness.ReadText(t, "../../web/docs/protocol.md"), "\n## Workers over HTTP\n")
+	readme := harness.ReadText(t, jobstest.Path("README.md"))
+	_, section, found := strings.Cut(harness.ReadText(t, jobstest.Path("web/docs/protocol.md")), "\n## Workers over HTTP\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	blocks := harness.CodeBlock.FindAllStringSubmatch(section, -1)
 	if !found || len(blocks) != 1 {
@@ -76,10 +77,7 @@ func TestDocs_httpWorkerCommands(t *testing.T) {
 	pair := newClosedPair(t, "--workers", "0")
 	token := pair.made.Tokens["client"]
 	dir := t.TempDir()
-	web, err := filepath.Abs("../../web")
-	if err != nil {
-		t.Fatal(err)
-	}
+	web := jobstest.Path("web")
 	script := "set -e\nA=" + startLossyProxy(t, pair) + " B=https://" + pair.b.Addr + " TOKEN=" + token + "\n" +
 		"export WORKMANAGER_NODE=$A,$B WORKMANAGER_TOKEN=$TOKEN WORKMANAGER_CA=keys/ca.crt\n" +
 		blocks[0][3] + killedWorkerScript

@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 	"workmanager/node/e2e/netsim"
 )
@@ -42,7 +43,7 @@ type containerImage struct {
 func buildImage(t *testing.T) *containerImage {
 	t.Helper()
 	dir := t.TempDir()
-	harness.OutputIn(t, dir, `"$1" "$2" "$3" v1.2.3 image.tar`, harness.RepoPath("scripts/container/build"), harness.Binary, runtime.GOARCH)
+	harness.OutputIn(t, dir, `"$1" "$2" "$3" v1.2.3 image.tar`, jobstest.Path("scripts/container/build"), harness.Binary, runtime.GOARCH)
 	im := &containerImage{buildah: []string{"buildah", "--root", dir + "/storage", "--runroot", dir + "/run", "--storage-driver", "vfs"}}
 	im.name = harness.OutputIn(t, dir, `"$@" from --quiet docker-archive:image.tar`, im.buildah...)
 	im.root = harness.OutputIn(t, dir, `"$@" mount `+im.name, im.buildah...)
@@ -190,7 +191,7 @@ func (c *container) stop(t *testing.T) {
 // manualBlock returns the commands of install.md that contain text.
 func manualBlock(t *testing.T, text string) string {
 	t.Helper()
-	for _, m := range harness.CodeBlock.FindAllStringSubmatch(harness.ReadText(t, "../../web/docs/install.md"), -1) {
+	for _, m := range harness.CodeBlock.FindAllStringSubmatch(harness.ReadText(t, jobstest.Path("web/docs/install.md")), -1) {
 		if strings.Contains(m[3], text) {
 			return m[3]
 		}

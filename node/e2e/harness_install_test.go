@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -20,7 +21,7 @@ func TestHarness_installFallsBackCachesAndNamesAMissingTool(t *testing.T) {
 	harness.Need(t, false, "timeout")
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"install":    harness.ReadText(t, "../../.ci/install"),
+		"install":    harness.ReadText(t, jobstest.Path(".ci/install")),
 		"tools":      "wm-found npm found\nwm-found conda found\nwm-absent npm absent\n",
 		"npm":        "#!/bin/sh\necho npm >>calls; exit 1",
 		"micromamba": "#!/bin/sh\necho conda >>calls; mkdir -p \"$5/bin\"; touch \"$5/bin/wm-found\"",
@@ -68,7 +69,7 @@ func TestHarness_installReplacesAnOldNodeJS(t *testing.T) {
 			}
 		}
 
-		cmd := exec.CommandContext(t.Context(), "../../.ci/install", "node,npm")
+		cmd := exec.CommandContext(t.Context(), jobstest.Path(".ci/install"), "node,npm")
 		cmd.Env = []string{"PATH=" + dir + ":/usr/bin:/bin", "XDG_CACHE_HOME=" + dir + "/cache"}
 		out, err := cmd.CombinedOutput()
 		if got := strings.Contains(string(out), "PATH="+dir+"/cache/"); err != nil || got != want {

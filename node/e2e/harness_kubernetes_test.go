@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 	"workmanager/node/e2e/netsim"
 )
@@ -29,7 +30,7 @@ func startKubernetes(t *testing.T, im *containerImage) *kubelet {
 	startControlPlane(shell)
 	shell.output(createVolumes)
 	shell.output("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
-	shell.output(`cp "$1" .; set -o pipefail`+"\n"+manualBlock(t, "kubernetes.yaml"), harness.RepoPath("scripts/container/kubernetes.yaml"))
+	shell.output(`cp "$1" .; set -o pipefail`+"\n"+manualBlock(t, "kubernetes.yaml"), jobstest.Path("scripts/container/kubernetes.yaml"))
 	shell.output("kubectl wait --timeout=2m --for=jsonpath={.status.expectedPods}=2 poddisruptionbudget/workmanager") // though neither pod is ready
 	k.run(awaitSync)
 	return k

@@ -68,7 +68,7 @@ func TestRun_resumesArchivedRunsOfEachRelease(t *testing.T) {
 			if commit != lastRelease {
 				tier.Long(t)
 			}
-			archive := harness.RepoPath("node/e2e/testdata/run_state/" + commit + ".tar.gz")
+			archive := jobstest.Path("node/e2e/testdata/run_state/" + commit + ".tar.gz")
 			if *harness.Update {
 				archiveRuns(t, commit, archive)
 			}

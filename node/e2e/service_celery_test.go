@@ -49,7 +49,7 @@ func newCelerySite(t *testing.T, env ...string) celerySite {
 	python := celeryPython(t)
 	harness.Need(t, false, "setpriv")
 	dir := t.TempDir()
-	for _, source := range []string{"testdata/celery_site", "../../web/clients"} {
+	for _, source := range []string{"testdata/celery_site", jobstest.Path("web/clients")} {
 		if err := os.CopyFS(dir, os.DirFS(source)); err != nil {
 			t.Fatal(err)
 		}
@@ -178,7 +178,7 @@ func newDifferentialSite(t *testing.T, python, broker string, env ...string) cel
 	site.python = python
 
 	released := t.TempDir()
-	harness.OutputIn(t, "../..", `git archive "$1" | tar -x -C "$2"`, needCommit(t, lastRelease)+":web/clients", released)
+	harness.OutputIn(t, jobstest.Path(), `git archive "$1" | tar -x -C "$2"`, needCommit(t, lastRelease)+":web/clients", released)
 	site.env = append(site.env, "SITE_RELEASED_CLIENTS="+released)
 	return site
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -18,7 +19,7 @@ func startCompare(t *testing.T, dir string, args ...string) *harness.Process {
 	t.Helper()
 	harness.Need(t, false, "python3", "node")
 	argv := []string{"env", "WORKMANAGER_COMPARE_CELERY=" + os.Getenv("WORKMANAGER_E2E_CELERY"),
-		harness.RepoPath("scripts/compare/run.py"), "--no-peers", "--binary", harness.Binary, "--dir", dir}
+		jobstest.Path("scripts/compare/run.py"), "--no-peers", "--binary", harness.Binary, "--dir", dir}
 	return harness.Launch(t, "compare", append(argv, args...)...)
 }
 

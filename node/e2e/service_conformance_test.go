@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -91,7 +92,7 @@ type conformance struct {
 func newConformance(t *testing.T, language, route, program string) *conformance {
 	c := &conformance{driver: driver{t: t, argv: []string{os.Args[0], "conformance"}}, language: language, route: route}
 	if language != ".go" {
-		library := harness.ReadText(t, "../../web/clients/workmanager"+language)
+		library := harness.ReadText(t, jobstest.Path("web/clients/workmanager"+language))
 		c.driver = newDriver(t, "conformance"+language, strings.Replace(library, "STUCK_LIMIT = 60", "STUCK_LIMIT = 3", 1))
 	}
 	if route == oneNodeDown {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -42,7 +43,7 @@ func newDjangoSiteAt(t *testing.T, variable string, n *harness.Node) djangoSite 
 		t.Skipf("set %s to a Python interpreter with its packages of .ci/tools", variable)
 	}
 	dir := t.TempDir()
-	for _, source := range []string{"testdata/django_site", "../../web/clients"} {
+	for _, source := range []string{"testdata/django_site", jobstest.Path("web/clients")} {
 		if err := os.CopyFS(dir, os.DirFS(source)); err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +123,7 @@ func testDjangoModule(t *testing.T, module string) {
 func TestDjango_exampleOfTheManual(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	const page = "../../web/docs/django.md"
+	page := jobstest.Path("web/docs/django.md")
 	// A project has these settings already.
 	const projectSettings = `
 INSTALLED_APPS = []
@@ -185,7 +186,7 @@ func TestDjango_sharesJobsWithTheLastRelease(t *testing.T) {
 	released.dir = t.TempDir()
 	commit := needCommit(t, lastRelease)
 	for _, source := range []string{"node/e2e/testdata/django_site", "web/clients"} {
-		harness.OutputIn(t, "../..", `git archive "$1" | tar -x -C "$2"`, commit+":"+source, released.dir)
+		harness.OutputIn(t, jobstest.Path(), `git archive "$1" | tar -x -C "$2"`, commit+":"+source, released.dir)
 	}
 	for _, sites := range [][2]djangoSite{{released, current}, {current, released}} {
 		producer, consumer := sites[0], sites[1]

@@ -25,12 +25,13 @@ import (
 
 // These tests mostly wait, so their names do not start with TestFleet, which the gate runs in sequence.
 
-const (
-	applicationsPage = "../../web/docs/applications.md"
-	fleetPage        = "../../web/docs/fleet-programs.md"
-	// fleetTimeout bounds a launch, a rollout or the end of a fleet on a busy machine.
-	fleetTimeout = 3 * time.Minute
+var (
+	applicationsPage = jobstest.Path("web/docs/applications.md")
+	fleetPage        = jobstest.Path("web/docs/fleet-programs.md")
 )
+
+// fleetTimeout bounds a launch, a rollout or the end of a fleet on a busy machine.
+const fleetTimeout = 3 * time.Minute
 
 // handlerFleet is a pair whose fleet runs handlers, with the directory of a user who deploys to it.
 type handlerFleet struct {
@@ -48,7 +49,7 @@ func startHandlerFleet(t *testing.T, p *ec2Pair) *handlerFleet {
 	f.prefix = []string{"env", "WORKMANAGER_FLEET_RUNS=handlers"} // an older release would refuse the flag
 	f.a, f.b = f.up("a"), f.up("b")
 	f.nodes = "https://" + f.b.Addr + ",https://" + f.a.Addr
-	harness.OutputIn(t, f.dir, `mkdir app; cp "$1" app`, harness.RepoPath("web/clients/workmanager.py"))
+	harness.OutputIn(t, f.dir, `mkdir app; cp "$1" app`, jobstest.Path("web/clients/workmanager.py"))
 	harness.OutputIn(t, f.dir, pageLine(t, "printf '#!/bin/sh"))
 	f.createWebToken()
 	f.awaitReplicated()

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/client"
 )
@@ -83,7 +84,7 @@ func awaitChainStep(t *testing.T, queue *client.Client, id jobs.ID) {
 }
 
 func startChainScript(t *testing.T, queue *client.Client, prefix ...string) {
-	script := newDriver(t, "chaining.mjs", harness.ReadText(t, harness.RepoPath("web/clients/workmanager.mjs")))
+	script := newDriver(t, "chaining.mjs", harness.ReadText(t, jobstest.Path("web/clients/workmanager.mjs")))
 	env := []string{"env", "WORKMANAGER_NODE=" + queue.URLs[0], "WORKMANAGER_TOKEN=" + queue.Token, "WORKMANAGER_CA=" + queue.CAFile}
 	harness.Launch(t, "worker", slices.Concat(env, prefix, script.argv)...)
 }

@@ -72,7 +72,7 @@ func (p limitedPair) drainSteps(t *testing.T, fill, work string) {
 	})
 }
 
-const limitsScript = "env PYTHONPATH=../../web/clients python3 -B testdata/clients/client_limits.py "
+var limitsScript = "env PYTHONPATH='" + jobstest.Path("web/clients") + "' python3 -B testdata/clients/client_limits.py "
 
 // Guarantee: overload.
 func TestClients_pythonStepsDrainAtTheLimit(t *testing.T) {

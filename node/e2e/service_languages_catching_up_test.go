@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -20,7 +21,7 @@ func TestClients_waitAtThePeerOfANodeThatIsCatchingUp(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for extension := range interpreters {
-		current := newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension)))
+		current := newDriver(t, "driver"+extension, harness.ReadText(t, jobstest.Path("web/clients/workmanager"+extension)))
 		for _, c := range []struct {
 			name      string
 			driver    driver

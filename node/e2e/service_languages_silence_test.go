@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -38,7 +39,7 @@ func TestClients_silentWorkerLosesItsLease(t *testing.T) {
 			t.Run(interpreter+" "+name, func(t *testing.T) {
 				t.Parallel()
 				n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
-				d := newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension)))
+				d := newDriver(t, "driver"+extension, harness.ReadText(t, jobstest.Path("web/clients/workmanager"+extension)))
 				direct := d.with("WORKMANAGER_NODE=" + n.URL(""))
 				finish := filepath.Join(t.TempDir(), "finish")
 				id := direct.submit("", fmt.Sprintf(`{"args": ["await", %q], "timeout": 8, "retries": 0}`, finish))

@@ -23,7 +23,7 @@ import (
 func currentDrivers(t *testing.T, env ...string) []driver {
 	var drivers []driver
 	for extension := range interpreters {
-		library := harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension))
+		library := harness.ReadText(t, jobstest.Path("web/clients/workmanager"+extension))
 		drivers = append(drivers, newDriver(t, "driver"+extension, library).with(env...))
 	}
 	return drivers
@@ -168,7 +168,7 @@ func TestClients_repeatOnlyWhatThePeerMayServe(t *testing.T) {
 	}
 
 	for extension := range interpreters {
-		current := newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension)))
+		current := newDriver(t, "driver"+extension, harness.ReadText(t, jobstest.Path("web/clients/workmanager"+extension)))
 		cases := []testCase{
 			{"a stale node", current, 503, api.HeaderStale, 1, 1, repeated},
 			{"a full node with a peer", current, 507, api.HeaderPeerInSync, 1, 1, repeated},

@@ -41,7 +41,7 @@ func forEachLanguage(t *testing.T, test func(*testing.T, driver)) {
 		library := "web/clients/workmanager" + extension
 		t.Run(interpreter, func(t *testing.T) {
 			t.Parallel()
-			test(t, newDriver(t, "driver"+extension, harness.ReadText(t, harness.RepoPath(library))))
+			test(t, newDriver(t, "driver"+extension, harness.ReadText(t, jobstest.Path(library))))
 		})
 		t.Run(interpreter+" of the last release", func(t *testing.T) {
 			tier.Soak(t)

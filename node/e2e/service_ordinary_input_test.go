@@ -177,7 +177,7 @@ func TestClients_acceptTheSameOrdinaryInput(t *testing.T) {
 		t.Run(interpreters[extension], func(t *testing.T) {
 			harness.Need(t, false, interpreters[extension])
 			path := inputFile(t, "submit"+extension, program)
-			harness.WriteText(t, filepath.Join(filepath.Dir(path), "workmanager"+extension), harness.ReadText(t, harness.RepoPath("web/clients/workmanager"+extension)))
+			harness.WriteText(t, filepath.Join(filepath.Dir(path), "workmanager"+extension), harness.ReadText(t, jobstest.Path("web/clients/workmanager"+extension)))
 			p := harness.Launch(t, "client", interpreters[extension], path, inputFile(t, "inputs.json", string(text)))
 			code := p.Wait(4 * harness.DownTimeout)
 			var gotErrors []string

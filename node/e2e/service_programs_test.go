@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -25,10 +26,7 @@ import (
 func exampleWorkers(t *testing.T) map[string][]string {
 	t.Helper()
 	harness.Need(t, false, "python3", "sh")
-	script, err := filepath.Abs("../../web/client/examples/worker.py")
-	if err != nil {
-		t.Fatal(err)
-	}
+	script := jobstest.Path("web/client/examples/worker.py")
 	program := filepath.Join(t.TempDir(), "worker")
 	if out, err := exec.Command("go", "build", "-o", program, "workmanager/web/client/examples/worker").CombinedOutput(); err != nil {
 		t.Fatalf("build the worker in Go: %v: %s", err, out)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -19,8 +20,8 @@ func TestClients_pydanticModelsHaveFixedForms(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	python := needTool(t, "WORKMANAGER_E2E_FASTAPI")
-	harness.Launch(t, "models", "env", "PYTHONPATH="+harness.RepoPath("web/clients"),
-		python, "-B", harness.RepoPath("node/e2e/testdata/clients/client_models.py")).MustSucceed()
+	harness.Launch(t, "models", "env", "PYTHONPATH="+jobstest.Path("web/clients"),
+		python, "-B", jobstest.Path("node/e2e/testdata/clients/client_models.py")).MustSucceed()
 }
 
 func TestClients_modelsArriveEqualOrTheLostFieldIsNamed(t *testing.T) {
@@ -30,8 +31,8 @@ func TestClients_modelsArriveEqualOrTheLostFieldIsNamed(t *testing.T) {
 
 	dir := t.TempDir()
 	harness.WriteText(t, filepath.Join(dir, "released.py"), releasedLibrary(t, lastRelease, ".py"))
-	harness.Launch(t, "fields", "env", "PYTHONPATH="+harness.RepoPath("web/clients")+":"+dir,
-		python, "-B", harness.RepoPath("node/e2e/testdata/clients/client_fields.py")).MustSucceed()
+	harness.Launch(t, "fields", "env", "PYTHONPATH="+jobstest.Path("web/clients")+":"+dir,
+		python, "-B", jobstest.Path("node/e2e/testdata/clients/client_fields.py")).MustSucceed()
 }
 
 func TestDocs_fastAPIServiceRetriesAFailedOrder(t *testing.T) {
@@ -41,10 +42,10 @@ func TestDocs_fastAPIServiceRetriesAFailedOrder(t *testing.T) {
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 
 	dir := t.TempDir()
-	harness.WriteText(t, filepath.Join(dir, "service.py"), sourceFiles(t, "../../web/docs/fastapi.md")["service.py"])
-	path := "PYTHONPATH=" + harness.RepoPath("web/clients") + ":" + dir
+	harness.WriteText(t, filepath.Join(dir, "service.py"), sourceFiles(t, jobstest.Path("web/docs/fastapi.md"))["service.py"])
+	path := "PYTHONPATH=" + jobstest.Path("web/clients") + ":" + dir
 	harness.Launch(t, "resend", "env", "WORKMANAGER_NODE="+n.URL(""), path,
-		python, "-B", harness.RepoPath("node/e2e/testdata/clients/check_fastapi_page.py")).MustSucceed()
+		python, "-B", jobstest.Path("node/e2e/testdata/clients/check_fastapi_page.py")).MustSucceed()
 }
 
 // typeErrorLine matches an error of mypy or pyright in calls.py, and captures its line number.
@@ -59,7 +60,7 @@ func TestClients_typeCheckersRejectOnlyWrongAwaitableCalls(t *testing.T) {
 	dir := t.TempDir()
 	calls := harness.ReadText(t, "testdata/clients/client_types.py")
 	harness.WriteText(t, filepath.Join(dir, "calls.py"), calls)
-	harness.WriteText(t, filepath.Join(dir, "workmanager.py"), harness.ReadText(t, "../../web/clients/workmanager.py"))
+	harness.WriteText(t, filepath.Join(dir, "workmanager.py"), harness.ReadText(t, jobstest.Path("web/clients/workmanager.py")))
 
 	var want []string
 	for i, line := range strings.Split(calls, "\n") {

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -39,7 +40,7 @@ func runPythonTests(t *testing.T, python, script string) {
 	harness.Need(t, false, python)
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	cmd := exec.CommandContext(t.Context(), python, "-B", "testdata/clients/"+script)
-	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+n.URL(""), "PYTHONPATH=../../web/clients")
+	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+n.URL(""), "PYTHONPATH="+jobstest.Path("web/clients"))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -21,6 +21,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -152,7 +153,7 @@ func (s countingSite) submitScript(module, function string) string {
 }
 
 func (s countingSite) startScript(name string, prefix ...string) {
-	library := harness.ReadText(s.t, harness.RepoPath("web/clients/workmanager"+filepath.Ext(name)))
+	library := harness.ReadText(s.t, jobstest.Path("web/clients/workmanager"+filepath.Ext(name)))
 	script := newDriver(s.t, name, library)
 	s.submit()
 	harness.Launch(s.t, name, slices.Concat([]string{"env"}, s.env(), prefix, script.argv)...)

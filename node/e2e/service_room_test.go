@@ -220,7 +220,7 @@ func TestDisk_warningPrecedesRefusalAndItsAdviceWorks(t *testing.T) {
 		"enlarge":             func(p *smallPair) { p.remount("size=128m,nr_inodes=2000", "a", "b") },
 	}
 
-	_, runbook, _ := strings.Cut(harness.ReadText(t, harness.RepoPath("web/docs/troubleshooting.md")), "## The disk is full\n")
+	_, runbook, _ := strings.Cut(harness.ReadText(t, jobstest.Path("web/docs/troubleshooting.md")), "## The disk is full\n")
 	runbook, _, _ = strings.Cut(runbook, "\n## ")
 
 	for limit, load := range map[string]struct {

@@ -18,6 +18,7 @@ import (
 	"sync"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 	"workmanager/web/api"
@@ -108,7 +109,7 @@ func TestClients_submitManyConforms(t *testing.T) {
 				proxy := &submitProxy{t: t, target: n, fault: c.fault}
 				server := httptest.NewServer(proxy)
 				defer server.Close()
-				d := newDriver(t, "client_many"+language, harness.ReadText(t, "../../web/clients/workmanager"+language))
+				d := newDriver(t, "client_many"+language, harness.ReadText(t, jobstest.Path("web/clients/workmanager"+language)))
 				file := c.writeJobs(t, fmt.Sprint("k", i, language))
 				c.check(t, d.with("WORKMANAGER_NODE="+server.URL).run(cmp.Or(c.mode, "node"), file, cmp.Or(c.retryFor, "30")))
 				server.Close()

@@ -28,7 +28,7 @@ import (
 	"workmanager/web/api"
 )
 
-const clientsDir = "../../web/clients"
+var clientsDir = jobstest.Path("web/clients")
 
 // foreignClient is a client in another language.
 type foreignClient struct {

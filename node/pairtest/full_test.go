@@ -198,7 +198,7 @@ var harmlessLimits = map[string]string{
 // Guarantee: overload.
 func TestLimits_eachFlagIsTestedOrHarmlessOrInTheManual(t *testing.T) {
 	section := func(page, heading string) string {
-		_, text, _ := strings.Cut(string(jobstest.Must(os.ReadFile("../../web/docs/"+page))), heading+"\n")
+		_, text, _ := strings.Cut(string(jobstest.Must(os.ReadFile(jobstest.Path("web/docs", page)))), heading+"\n")
 		text, _, _ = strings.Cut(text, "\n#")
 		return text
 	}

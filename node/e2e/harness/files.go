@@ -18,21 +18,6 @@ func WriteExecutable(name string, data []byte) error {
 	return os.WriteFile(name, data, 0o755)
 }
 
-// root is the repository's directory. Tests start in their package's directory, which is below it.
-var root = func() string {
-	dir, _ := os.Getwd() // after an error, no file is found
-	for dir != filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			break
-		}
-		dir = filepath.Dir(dir)
-	}
-	return dir
-}()
-
-// RepoPath returns the absolute path of a file of the repository.
-func RepoPath(name string) string { return filepath.Join(root, name) }
-
 // ReadText returns the content of the file at the joined path.
 func ReadText(t *testing.T, path ...string) string {
 	t.Helper()

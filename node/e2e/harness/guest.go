@@ -21,6 +21,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"workmanager/jobs/jobstest"
 )
 
 // Guests are the instances of an EC2 that has none: whatever it says was launched
@@ -144,7 +146,7 @@ func (g *Guests) boot(i shownInstance) error {
 		return err
 	}
 	defer log.Close()
-	stubs := RepoPath("node/e2e/testdata/guest")
+	stubs := jobstest.Path("node/e2e/testdata/guest")
 	cmd := exec.Command(file)
 	cmd.Dir = x.Dir
 	cmd.Env = []string{

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"workmanager/jobs/jobstest"
 )
 
 // Binary is the path of the binary under test.
@@ -82,9 +84,9 @@ func Main(m *testing.M) int {
 // modification time of its files.
 var recordInputs = sync.OnceFunc(func() {
 	os.Getenv("WORKMANAGER_E2E_RACE")
-	_, _ = os.Stat(os.Getenv("WORKMANAGER_E2E_BINARY"))                            // usually unset
-	_ = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error { // an unreadable directory is no source
-		if err == nil && d.IsDir() && path != root && strings.HasPrefix(d.Name(), ".") {
+	_, _ = os.Stat(os.Getenv("WORKMANAGER_E2E_BINARY"))                                       // usually unset
+	_ = filepath.WalkDir(jobstest.Path(), func(path string, d fs.DirEntry, err error) error { // an unreadable directory is no source
+		if err == nil && d.IsDir() && path != jobstest.Path() && strings.HasPrefix(d.Name(), ".") {
 			return fs.SkipDir
 		}
 		return nil

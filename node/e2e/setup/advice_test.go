@@ -25,7 +25,7 @@ func stubbedScript(t *testing.T, cases, script string, args ...string) *exec.Cmd
 
 	mac := newMacTools(t)
 	cmd := exec.CommandContext(t.Context(), mac.sh, append([]string{"scripts/" + script}, args...)...)
-	cmd.Dir = "../../.."
+	cmd.Dir = jobstest.Path()
 	cmd.Env = []string{"PATH=" + home + ":" + mac.path, "HOME=" + home, "AWS_REGION=us-east-1", "QUOTA=100"}
 	return cmd
 }
@@ -72,7 +72,7 @@ func TestDeploy_scriptsIgnoreCDPATH(t *testing.T) {
 	}
 
 	for _, name := range []string{".ci/run", "scripts/check", "scripts/container/build", "scripts/package", "scripts/packaging/clients.sh", "scripts/repeat"} {
-		script := harness.ReadText(t, "../../..", name)
+		script := harness.ReadText(t, jobstest.Path(name))
 		firstCD := regexp.MustCompile(`\bcd "`).FindStringIndex(script)
 		if firstCD != nil && !strings.Contains(script[:firstCD[0]], "\nunset CDPATH") {
 			t.Errorf("%s does not unset CDPATH before its first cd", name)
@@ -95,7 +95,7 @@ func printedCommand(t *testing.T, r scriptRun, label string) string {
 func (d *deployer) paste(t *testing.T, command string) scriptRun {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", command)
-	cmd.Dir = "../../.."
+	cmd.Dir = jobstest.Path()
 	cmd.Env = append(slices.Clone(d.env), "PATH="+d.path+":"+os.Getenv("PATH"), "HOME="+t.TempDir())
 	return runCommand(t, cmd)
 }
@@ -160,7 +160,7 @@ func TestDeploy_printedCommandsQuoteTheStateFolder(t *testing.T) {
 	t.Parallel()
 	unquoted := regexp.MustCompile(`.*(--[a-z]+ |; \. |[^ ] >)\$(state|program_here)\b.*|.*[:;] \$program_here .*`)
 	for _, name := range deployScripts(t) {
-		for _, line := range unquoted.FindAllString(harness.ReadText(t, "../../../scripts", name), -1) {
+		for _, line := range unquoted.FindAllString(harness.ReadText(t, jobstest.Path("scripts", name)), -1) {
 			if !strings.Contains(line, `usage_error "--state $state: `) { // this is no command
 				t.Errorf("%s: use quote in %s", name, strings.TrimSpace(line))
 			}

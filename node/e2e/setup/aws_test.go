@@ -251,7 +251,7 @@ func (d *deployer) runBare(t *testing.T, p place, script string, args ...string)
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), scriptLimit)
 	defer cancel()
-	args = append([]string{"../../../scripts/" + script, "--state", p.state}, args...)
+	args = append([]string{jobstest.Path("scripts", script), "--state", p.state}, args...)
 	path := os.Getenv("PATH")
 	if d.mac != nil {
 		args, path = append([]string{d.mac.sh}, args...), d.mac.path
@@ -542,7 +542,7 @@ func (d *deployer) rules(t *testing.T, cluster string) (out []string) {
 // and Amazon's DNS.
 func (d *deployer) wanted(t *testing.T, clients string) (out []string) {
 	t.Helper()
-	b, err := os.ReadFile("../../../scripts/deploy/rules")
+	b, err := os.ReadFile(jobstest.Path("scripts/deploy/rules"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -366,7 +366,7 @@ func TestDeploy_onlyANewDeploymentGetsTheDefaultMinRetention(t *testing.T) {
 			if tc.settings != "" {
 				harness.WriteText(t, filepath.Join(p.state, "settings"), tc.settings)
 			}
-			args := []string{"../../../scripts/setup.sh", "--yes", "--state", p.state, "--ssh-cidr", "203.0.113.7/32", "--binaries", build}
+			args := []string{jobstest.Path("scripts/setup.sh"), "--yes", "--state", p.state, "--ssh-cidr", "203.0.113.7/32", "--binaries", build}
 			cmd := exec.CommandContext(t.Context(), mac.sh, slices.Concat(args, strings.Fields(tc.flag))...)
 			cmd.Env = []string{"PATH=" + bin + ":" + mac.path, "HOME=" + t.TempDir(), "AWS_REGION=us-east-1", "QUOTA=100"}
 			out, _ := cmd.CombinedOutput() // the exit code is checked below
@@ -437,7 +437,7 @@ func TestDeploy_planChecksSettings(t *testing.T) {
 		t.Run(row.flags, func(t *testing.T) {
 			t.Parallel()
 			home := t.TempDir()
-			args := []string{"../../../scripts/setup.sh", "--dry-run", "--ssh-cidr", "203.0.113.7/32", "--binaries", build}
+			args := []string{jobstest.Path("scripts/setup.sh"), "--dry-run", "--ssh-cidr", "203.0.113.7/32", "--binaries", build}
 			cmd := exec.CommandContext(t.Context(), mac.sh, slices.Concat(args, strings.Split(row.flags, ";"))...)
 			cmd.Env = []string{"PATH=" + bin + ":" + mac.path, "HOME=" + home, "AWS_REGION=us-east-1", "QUOTA=100", "SMALL=c5.large"}
 			out, _ := cmd.CombinedOutput() // the exit code is checked below

@@ -36,7 +36,7 @@ func TestDeploy_missingValueNeverDropsGuardSilently(t *testing.T) {
 
 	check := func(want, script string, args ...string) {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), harness.RepoPath("scripts/"+script), append([]string{"--yes"}, args...)...)
+		cmd := exec.CommandContext(t.Context(), jobstest.Path("scripts/"+script), append([]string{"--yes"}, args...)...)
 		cmd.Dir = home
 		cmd.Env = []string{"PATH=" + home + ":/usr/bin:/bin", "HOME=" + home, "WORKMANAGER_STATE=" + home}
 		b, _ := cmd.CombinedOutput() // the exit code is checked below
@@ -64,7 +64,7 @@ func TestDeploy_missingValueNeverDropsGuardSilently(t *testing.T) {
 		},
 	} {
 		flags := []string{"-h", "--help", "-y", "--region=", "--region=us-east-1"}
-		help := harness.OutputIn(t, home, `"$1" --help`, harness.RepoPath("scripts/"+script))
+		help := harness.OutputIn(t, home, `"$1" --help`, jobstest.Path("scripts/"+script))
 		for _, m := range helpFlag.FindAllStringSubmatch(help, -1) {
 			flag, opposite, hasValue := m[1], m[2], m[3] != ""
 			flags = append(flags, strings.Fields(flag+" "+opposite)...)

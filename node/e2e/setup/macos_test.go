@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 )
 
@@ -85,11 +86,11 @@ func macProblems(script string) (lines []string) {
 // deployScripts returns the names of setup.sh, teardown.sh and their parts.
 func deployScripts(t *testing.T) []string {
 	t.Helper()
-	names, err := fs.Glob(os.DirFS("../../../scripts"), "*.sh")
+	names, err := fs.Glob(os.DirFS(jobstest.Path("scripts")), "*.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
-	parts, err := fs.Glob(os.DirFS("../../../scripts"), "setup/*.sh")
+	parts, err := fs.Glob(os.DirFS(jobstest.Path("scripts")), "setup/*.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +106,7 @@ func TestDeploy_scriptsRunOnMacOS(t *testing.T) {
 	}
 	mac := newMacTools(t)
 	for _, name := range append(deployScripts(t), "package", "packaging/clients.sh", "packaging/man.sh") {
-		file := "../../../scripts/" + name
+		file := jobstest.Path("scripts", name)
 		script, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -19,7 +19,7 @@ import (
 	"workmanager/node/e2e/harness"
 )
 
-const deployPage = "../../../web/docs/aws.md"
+var deployPage = jobstest.Path("web/docs/aws.md")
 
 // TestDeploy_page runs what the page on deployment says, in its order: plan, make, use,
 // change, renew, a second deployment, teardown. In between a node is lost for good, and
@@ -32,10 +32,7 @@ func TestDeploy_page(t *testing.T) {
 	harness.Need(t, false, "bash", "sed")
 	d := newDeployer(t, "us-east-1")
 	dir := t.TempDir()
-	scripts, err := filepath.Abs("../../../scripts")
-	if err != nil {
-		t.Fatal(err)
-	}
+	scripts := jobstest.Path("scripts")
 	if err := os.Mkdir(filepath.Join(dir, "scripts"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +148,7 @@ func TestDeploy_planHasTheHeadingsOfThePage(t *testing.T) {
 	}
 
 	mac := newMacTools(t)
-	cmd := exec.CommandContext(t.Context(), mac.sh, "../../../scripts/setup.sh", "--dry-run", "--allow-cidr", "203.0.113.7/32", "--ssh-cidr", "203.0.113.7/32")
+	cmd := exec.CommandContext(t.Context(), mac.sh, jobstest.Path("scripts/setup.sh"), "--dry-run", "--allow-cidr", "203.0.113.7/32", "--ssh-cidr", "203.0.113.7/32")
 	cmd.Env = []string{"PATH=" + home + ":" + mac.path, "HOME=" + home, "AWS_REGION=us-east-1", "QUOTA=100"}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -198,7 +195,7 @@ func TestDeploy_rights(t *testing.T) {
 	t.Parallel()
 	want := []string{"ec2:CreateTags", "iam:TagRole", "iam:TagInstanceProfile", "iam:PassRole"} // of calls that make something with tags, and of a launch with a profile
 	for _, name := range deployScripts(t) {
-		b, err := os.ReadFile("../../../scripts/" + name)
+		b, err := os.ReadFile(jobstest.Path("scripts", name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -223,7 +220,7 @@ func TestDeploy_rights(t *testing.T) {
 	}
 	slices.Sort(want)
 	want = slices.Compact(want)
-	b, err := os.ReadFile("../../../scripts/deploy/operator.json")
+	b, err := os.ReadFile(jobstest.Path("scripts/deploy/operator.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +247,7 @@ func TestDeploy_rights(t *testing.T) {
 // allowed holds the calls of a script to operator.json.
 func allowed(t *testing.T, calls []awsCall) {
 	t.Helper()
-	b, err := os.ReadFile("../../../scripts/deploy/operator.json")
+	b, err := os.ReadFile(jobstest.Path("scripts/deploy/operator.json"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,13 +8,14 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 )
 
-const policyDir = "../../../scripts/deploy"
+var policyDir = jobstest.Path("scripts/deploy")
 
 func TestDeploy_nodesMayDescribeOnlyWhatTheyUse(t *testing.T) {
-	calls := harness.ReadText(t, "../../../ec2/awscloud", "calls.go")
+	calls := harness.ReadText(t, jobstest.Path("ec2/awscloud", "calls.go"))
 	policy := harness.ReadText(t, policyDir, "policy.json")
 
 	for _, action := range regexp.MustCompile(`Describe\w+`).FindAllString(policy, -1) {

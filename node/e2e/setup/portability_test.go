@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 )
 
@@ -27,12 +28,12 @@ func (d *deployer) useGermanLocale(t *testing.T) {
 func TestDeploy_checkoutHasNoCarriageReturns(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, false, "git")
-	if _, err := os.Stat("../../../.git"); err != nil {
+	if _, err := os.Stat(jobstest.Path(".git")); err != nil {
 		t.Skipf("needs a git checkout: %v", err)
 	}
 	dir := t.TempDir()
-	files := strings.Fields(harness.OutputIn(t, "../../..", "git ls-files scripts ec2/awscloud"))
-	harness.OutputIn(t, "../../..", `git -c core.autocrlf=true checkout-index "$@"`, append([]string{"--prefix=" + dir + "/"}, files...)...)
+	files := strings.Fields(harness.OutputIn(t, jobstest.Path(), "git ls-files scripts ec2/awscloud"))
+	harness.OutputIn(t, jobstest.Path(), `git -c core.autocrlf=true checkout-index "$@"`, append([]string{"--prefix=" + dir + "/"}, files...)...)
 	for _, name := range files {
 		if strings.Contains(harness.ReadText(t, dir, name), "\r") {
 			t.Fatalf("%s has carriage returns", name)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -92,7 +93,7 @@ func TestDeploy_preflightReportsWhatItFindsAndSavesNothing(t *testing.T) {
 			writeSSHKey(t, state)
 			harness.WriteText(t, filepath.Join(state, "settings"), row.settings)
 			harness.WriteText(t, filepath.Join(state, "known_hosts"), "i-known ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI"+strings.Repeat("A", 43)+"\n")
-			args := []string{"../../../scripts/setup.sh", "--yes", "--state", state, "--allow-cidr", "203.0.113.7/32"}
+			args := []string{jobstest.Path("scripts/setup.sh"), "--yes", "--state", state, "--allow-cidr", "203.0.113.7/32"}
 			cmd := exec.CommandContext(t.Context(), mac.sh, append(args, strings.Fields(row.flags)...)...)
 			cmd.Env = []string{"PATH=" + mac.path, "HOME=" + state, "AWS_REGION=us-east-1", "QUOTA=100"}
 			out, _ := cmd.CombinedOutput() // the exit code is checked below
@@ -108,7 +109,7 @@ func TestDeploy_everyWaitNamesItsReason(t *testing.T) {
 	t.Parallel()
 	silentWait := regexp.MustCompile(`.*\bsleep "\$\w.*`)
 	for _, name := range deployScripts(t) {
-		for _, line := range silentWait.FindAllString(harness.ReadText(t, "../../../scripts", name), -1) {
+		for _, line := range silentWait.FindAllString(harness.ReadText(t, jobstest.Path("scripts", name)), -1) {
 			t.Errorf("%s: use wait_for instead of %s", name, strings.TrimSpace(line))
 		}
 	}

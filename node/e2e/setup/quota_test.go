@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"workmanager/ec2/ec2test"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/e2e/harness"
 )
@@ -128,7 +129,7 @@ func TestDeploy_quotaShrinksOnlyTheDefaultsOfANewDeployment(t *testing.T) {
 				t.Fatal(err)
 			}
 			writeSSHKey(t, state)
-			args := []string{"../../../scripts/setup.sh", "--dry-run", "--state", state, "--ssh-cidr", "203.0.113.7/32"}
+			args := []string{jobstest.Path("scripts/setup.sh"), "--dry-run", "--state", state, "--ssh-cidr", "203.0.113.7/32"}
 			cmd := exec.CommandContext(t.Context(), mac.sh, append(args, strings.Fields(row.flags)...)...)
 			cmd.Env = []string{"PATH=" + bin + ":" + mac.path, "HOME=" + state, "AWS_REGION=us-east-1", "SMALL=c8a.medium c7a.medium"}
 			cmd.Env = append(cmd.Env, strings.Fields(row.env)...)

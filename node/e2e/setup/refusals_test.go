@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 )
 
@@ -109,7 +110,7 @@ func TestDeploy_refusals(t *testing.T) {
 // TestDeploy_rules checks the ports and permissions that the scripts' files grant.
 func TestDeploy_rules(t *testing.T) {
 	t.Parallel()
-	rules, err := os.ReadFile("../../../scripts/deploy/rules")
+	rules, err := os.ReadFile(jobstest.Path("scripts/deploy/rules"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +139,7 @@ func TestDeploy_rules(t *testing.T) {
 		t.Errorf("%d rules", n)
 	}
 
-	text, err := os.ReadFile("../../../scripts/deploy/policy.json")
+	text, err := os.ReadFile(jobstest.Path("scripts/deploy/policy.json"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 )
 
@@ -38,7 +39,7 @@ func TestDeploy_workersAreOmittedUnlessGivenOrSaved(t *testing.T) {
 		}
 		for run, flags := range []string{c.flags, ""} {
 			cmd := exec.CommandContext(t.Context(), "sh", append([]string{"-ec", script, state}, strings.Fields(flags)...)...)
-			cmd.Dir = "../../../scripts"
+			cmd.Dir = jobstest.Path("scripts")
 			out, err := cmd.CombinedOutput()
 			if got := strings.ReplaceAll(string(out), "WORKMANAGER_WORKERS=", ""); err != nil || got != c.want {
 				t.Errorf("%s, run %d: got %q, %v; want %q", c.name, run+1, got, err, c.want)

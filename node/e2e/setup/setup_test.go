@@ -54,7 +54,7 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 		if strings.Contains(up.out, "fingerprint") {
 			t.Errorf("got a fingerprint, want none, since a browser shows another: %s", up)
 		}
-		if !strings.Contains(harness.ReadText(t, "../../../web/docs/pair.md"), "\n## "+heading+"\n") {
+		if !strings.Contains(harness.ReadText(t, jobstest.Path("web/docs/pair.md")), "\n## "+heading+"\n") {
 			t.Errorf("pair.md lacks the heading %q", heading)
 		}
 	})

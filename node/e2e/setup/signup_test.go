@@ -85,7 +85,7 @@ func TestDeploy_loginIsRenewedOrExplained(t *testing.T) {
 			jobstest.Check(t, harness.WriteExecutable(next, []byte("#!/bin/sh\ncase $* in *get-caller-identity*) echo 1 arn ;; esac\n")))
 
 			home := t.TempDir()
-			cmd := exec.CommandContext(t.Context(), mac.sh, "../../../scripts/teardown.sh", "--dry-run", "--cluster=abcdef", "--region=eu-west-1")
+			cmd := exec.CommandContext(t.Context(), mac.sh, jobstest.Path("scripts/teardown.sh"), "--dry-run", "--cluster=abcdef", "--region=eu-west-1")
 			cmd.Env = append([]string{"PATH=" + mac.path, "HOME=" + home, "NEXT_AWS=" + next, "LOGIN_REGION=eu-north-1", "REFUSAL=" + wrongRegion}, row.env...)
 			out, _ := cmd.CombinedOutput() // the exit code is checked below
 

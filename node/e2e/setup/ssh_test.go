@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/e2e/harness"
 )
 
@@ -17,7 +18,7 @@ func TestDeploy_onlyAnUnusableKeyEndsTheWaitForSSH(t *testing.T) {
 
 	// Attempt N at ssh fails with argument N as its stderr. The attempt after the last argument succeeds.
 	const script = `set -eu
-here=../../../scripts
+here=scripts
 . $here/lib.sh
 . $here/setup/nodes.sh
 state=/state tmp=$TMPDIR operator=203.0.113.7/32 node_group=sg-1 pause=0 patience=3 attempt=0
@@ -47,6 +48,7 @@ survey a`
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), "sh", append([]string{"-c", script, "setup.sh"}, row.errors...)...)
+			cmd.Dir = jobstest.Path()
 			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + t.TempDir()}
 			out, _ := cmd.CombinedOutput() // the exit code is checked below
 			wantRun(t, scriptRun{code: cmd.ProcessState.ExitCode(), out: string(out)}, row.code, row.want...)
@@ -64,7 +66,7 @@ func TestDeploy_sshOffersOnlyTheDeploymentsKey(t *testing.T) {
 
 	login := regexp.MustCompile(`.*\b(ssh|scp) .*-i .*`)
 	for _, file := range files {
-		for _, line := range login.FindAllString(harness.ReadText(t, "../../..", file), -1) {
+		for _, line := range login.FindAllString(harness.ReadText(t, jobstest.Path(file)), -1) {
 			if !strings.Contains(line, "-o IdentitiesOnly=yes") {
 				t.Errorf("%s: got %q, want it with -o IdentitiesOnly=yes", file, line)
 			}
@@ -79,13 +81,14 @@ func TestDeploy_sshKeepsHostKeysInAStateFolderWithASpace(t *testing.T) {
 
 	// With -G, ssh prints its options and does not connect.
 	const script = `set -eu
-. ../../../scripts/setup/nodes.sh
+. scripts/setup/nodes.sh
 ssh_user=admin
 node_field() { echo localhost; }
 ssh() { command ssh -F /dev/null -G "$@"; }
 remote a`
 	const state = "/my  state" // ssh prints a list with single spaces
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
+	cmd.Dir = jobstest.Path()
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "state=" + state}
 	wantRun(t, runCommand(t, cmd), 0, "userknownhostsfile "+state+"/known_hosts\n")
 }

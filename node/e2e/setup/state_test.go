@@ -86,7 +86,7 @@ func TestDeploy_wrongRegionOrAccountKeepsState(t *testing.T) {
 			if err := os.WriteFile(settings, []byte("region=us-east-1\n"+row.settings+"\ncluster=abcdef\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			cmd := exec.CommandContext(t.Context(), "../../../scripts/"+row.script, append([]string{"--yes", "--state", state}, strings.Fields(row.args)...)...)
+			cmd := exec.CommandContext(t.Context(), jobstest.Path("scripts", row.script), append([]string{"--yes", "--state", state}, strings.Fields(row.args)...)...)
 			cmd.Env = []string{"PATH=" + bin + ":" + stands + ":" + os.Getenv("PATH"), "HOME=" + state, "ACCOUNT=" + row.account}
 			out, _ := cmd.CombinedOutput() // the exit code is checked below
 			if code := cmd.ProcessState.ExitCode(); code != row.code || !strings.Contains(string(out), row.says) {
@@ -124,10 +124,7 @@ esac
 		t.Fatal(err)
 	}
 	mac := newMacTools(t)
-	scripts, err := filepath.Abs("../../../scripts")
-	if err != nil {
-		t.Fatal(err)
-	}
+	scripts := jobstest.Path("scripts")
 	const plan = "setup.sh --dry-run --ssh-cidr 203.0.113.7/32 "
 	for _, row := range []struct {
 		command string

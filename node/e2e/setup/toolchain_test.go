@@ -81,7 +81,7 @@ prepare_binaries`
 		t.Run(row.local+","+row.setting+","+row.unavailable, func(t *testing.T) {
 			state := t.TempDir()
 			cmd := exec.CommandContext(t.Context(), mac.sh, "-c", script, "setup.sh")
-			cmd.Dir = "../../.."
+			cmd.Dir = jobstest.Path()
 			cmd.Env = []string{
 				"PATH=" + bin + ":" + mac.path + ":" + os.Getenv("PATH"), "state=" + state,
 				"LOCAL=" + row.local, "GOTOOLCHAIN=" + row.setting, "IN_MODULE=" + row.inModule, "UNAVAILABLE=" + row.unavailable,

@@ -1,4 +1,4 @@
-// Command river runs a workload of "workmanager bench small" on River, for scripts/compare/run.
+// Command river runs a workload of "workmanager bench small" on River, for scripts/compare/run.py.
 // It is a module of its own, so that workmanager does not depend on River.
 //
 // usage: river submit|batch|serve|latency|waiting JOBS URL INPUTS

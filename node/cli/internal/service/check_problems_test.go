@@ -140,7 +140,7 @@ func TestProblems_verdictOfEachInterface(t *testing.T) {
 		}
 	}
 
-	alerts := string(jobstest.Must(os.ReadFile("../../../../web/alerts.yml")))
+	alerts := string(jobstest.Must(os.ReadFile(jobstest.Path("web/alerts.yml"))))
 	for code := range status.Rules {
 		if !isTested[code] || alertOf[code] == "" {
 			t.Errorf("%s needs a row in the table and an entry in alertOf", code)

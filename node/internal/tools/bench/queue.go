@@ -22,8 +22,8 @@ import (
 	"sync"
 	"time"
 
+	"workmanager/jobs/store"
 	"workmanager/jobs/worker"
-	"workmanager/node"
 	"workmanager/web/api"
 )
 
@@ -188,7 +188,7 @@ func (b *queueBench) measureBatches(ctx context.Context) error {
 			if err != nil {
 				return 0, err
 			}
-			return node.BareInsert(ctx, dir, 1024, b.Duration/2)
+			return store.BareInsert(ctx, dir, 1024, b.Duration/2)
 		},
 		func() (load, error) {
 			n, err := b.startNode(ctx, "batch", "--workers", "0")
