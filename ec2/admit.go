@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 // admitRetry is the delay before a worker registers again while its instance is not listed. The leader

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 // multipleSize matches the sizes that are a multiple of xlarge.

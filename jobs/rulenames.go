@@ -4,7 +4,7 @@ package jobs
 // and is always false, except in the tests that scripts/mutants builds.
 func Broken(string) bool { return false }
 
-// Replication rules that the simulator (node/internal/tools/sim) breaks in turn, to prove that each violation is
+// Replication rules that the simulator (node/tools/sim) breaks in turn, to prove that each violation is
 // detected.
 //
 // Each comment states the correct behavior. A node's feed is its rows in commit order, numbered by lseq. The peer
@@ -46,7 +46,7 @@ const (
 
 // Rules for blobs and claims (requests to run an attempt). A version is one state of a row. A version from the peer
 // is parked (stored, but not applied) until its blobs are fetched. An Effect acknowledges to the peer that a row is
-// applied with its blobs. See also node/pairtest/mutants_test.go.
+// applied with its blobs. See also node/tests/pairtest/mutants_test.go.
 //
 // These names exist only for this project's tests; see [Broken].
 const (

@@ -14,10 +14,10 @@ import (
 	"github.com/go-playground/validator/v10"
 
 	"workmanager/jobs"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/jobs/store"
-	"workmanager/jobs/worker"
-	"workmanager/node/fleet"
-	"workmanager/node/keys"
+	"workmanager/node/service/fleet"
+	"workmanager/node/service/keys"
 	"workmanager/web/auth"
 )
 
@@ -127,7 +127,7 @@ func (c Config) Cores() int {
 		return 0
 	}
 	if c.Workers < 0 {
-		return worker.CPUs()
+		return hashworker.CPUs()
 	}
 	return c.Workers
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/node/fleet"
+	"workmanager/node/service/fleet"
 )
 
 func TestConfig_rejectsInvalidFleetSettings(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 )
 
 // TestConfig_is_closed_beyond_loopback: a node that others can reach authenticates them,

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
-	"workmanager/node/fleet"
+	"workmanager/node/service/fleet"
 )
 
 func TestValidate_handlersNeedAFleetAndKeys(t *testing.T) {

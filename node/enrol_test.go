@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 )
 
 func TestEnrol_rejectsInstanceNames(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
-	"workmanager/node/fleet"
+	"workmanager/node/service/fleet"
 	"workmanager/web/api"
 )
 

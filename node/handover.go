@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"workmanager/jobs/ctxtime"
-	"workmanager/jobs/durable"
+	"workmanager/jobs/lib/ctxtime"
+	"workmanager/jobs/lib/durable"
 )
 
 // A node that leaves open jobs or schedules to its peer knows that its copy is about to become outdated. If it then

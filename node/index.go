@@ -7,7 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/store"
-	"workmanager/node/run/own/index"
+	"workmanager/node/runner/own/index"
 )
 
 // LocalRuns makes a node import the journals that local runs write in the state directory Dir, so that its API can

@@ -15,14 +15,14 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs"
-	"workmanager/jobs/disk"
+	"workmanager/jobs/lib/disk"
 	"workmanager/jobs/store"
-	"workmanager/node/browse"
-	"workmanager/node/fleet"
-	"workmanager/node/keys"
-	"workmanager/node/queue"
-	"workmanager/node/status"
-	"workmanager/node/tasks"
+	"workmanager/node/service/browse"
+	"workmanager/node/service/fleet"
+	"workmanager/node/service/hashjobs"
+	"workmanager/node/service/keys"
+	"workmanager/node/service/programjobs"
+	"workmanager/node/service/status"
 	peersync "workmanager/sync"
 	"workmanager/sync/gossip"
 	"workmanager/web"
@@ -63,8 +63,8 @@ type Node struct {
 	log           *slog.Logger
 	now           func() time.Time
 	store         *store.Store
-	queue         *queue.Queue
-	tasks         *tasks.Tasks
+	queue         *hashjobs.Queue
+	tasks         *programjobs.Tasks
 	browser       *browse.Browser
 	pair          *peersync.Engine
 	handover      *handoverMark
@@ -278,26 +278,26 @@ func (n *Node) GossipAddr() string { return n.pair.GossipAddr() }
 
 // apiTasks implements web.Tasks.
 type apiTasks struct {
-	*tasks.Dispatcher
-	*tasks.Blobs
+	*programjobs.Dispatcher
+	*programjobs.Blobs
 }
 
 // apiRegistry implements web.Registry and web.Limiter.
 type apiRegistry struct {
-	*tasks.Catalog
-	*tasks.Registrar
+	*programjobs.Catalog
+	*programjobs.Registrar
 }
 
 // fleetTasks implements fleet.Tasks.
 type fleetTasks struct {
-	*tasks.Catalog
-	*tasks.Workers
+	*programjobs.Catalog
+	*programjobs.Workers
 }
 
 // quarantine implements web.Quarantine for the workers of both hash jobs and program jobs.
 type quarantine struct {
-	*queue.Queue
-	workers *tasks.Workers
+	*hashjobs.Queue
+	workers *programjobs.Workers
 }
 
 func (q quarantine) OrderQuarantine(ctx context.Context, do, worker, by, reason string) error {

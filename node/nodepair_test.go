@@ -19,7 +19,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store/dbtest"
-	"workmanager/node/fleet"
+	"workmanager/node/service/fleet"
 	peersync "workmanager/sync"
 )
 

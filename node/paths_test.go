@@ -26,7 +26,7 @@ var notPaths = []string{"jobs/s", "sync/atomic"}
 // pathUsers are the files in which a path that matches nothing would disable a check, or mislead a reader.
 var pathUsers = []string{
 	".ci/*", ".gitattributes", ".github/*.md", ".github/workflows/*",
-	"node/arch_test.go", "node/e2e/harness/main.go",
+	"node/arch_test.go", "node/tests/e2e/harness/main.go",
 	"scripts/check", "scripts/lint.sh", "scripts/mutants/main.go", "scripts/package", "scripts/repeat", "scripts/setup/binaries.sh",
 	"web/client/node_test.go", "web/docs/design.md", "web/docs/parallel.md", "web/docs/performance.md",
 }

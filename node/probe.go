@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 	"workmanager/sync/gossip"
 )
 

@@ -11,8 +11,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"workmanager/jobs/durable"
-	"workmanager/jobs/textfile"
+	"workmanager/jobs/lib/durable"
+	"workmanager/jobs/lib/textfile"
 )
 
 // receiptKeyFile has the signing key for receipts, PKCS #8 in PEM. The file is in the key

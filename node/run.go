@@ -11,7 +11,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
 	"workmanager/web/client"
@@ -243,7 +243,7 @@ func (n *Node) runLocalWorker(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
-	return worker.Run(ctx, worker.Config{
+	return hashworker.Run(ctx, hashworker.Config{
 		Name: n.cfg.Name, Version: display.Version(Version(), client.Version),
 		Cores: cores, HeartbeatInterval: heartbeat, Nice: true, Log: n.log, Now: n.now,
 	}, n.queue)

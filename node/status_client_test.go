@@ -11,8 +11,8 @@ import (
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
-	"workmanager/node/fleet"
-	"workmanager/node/status"
+	"workmanager/node/service/fleet"
+	"workmanager/node/service/status"
 	"workmanager/web/api"
 )
 

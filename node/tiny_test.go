@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"workmanager/jobs/hashchain"
-	"workmanager/node/fleet"
+	"workmanager/jobs/hash/hashchain"
+	"workmanager/node/service/fleet"
 )
 
 func TestEnqueue_nodeWithEC2FleetComputesTinyJobs(t *testing.T) {

@@ -35,13 +35,13 @@ else
 fi
 
 say 'generated kernels: up to date, and correct in an emulator'
-(cd jobs/hashchain/_asm && go vet . && go test -count=1 .) # it reads files of another module, which the test cache does not notice
+(cd jobs/hash/hashchain/_asm && go vet . && go test -count=1 .) # it reads files of another module, which the test cache does not notice
 for kernels in avx512 avx512x2 avx2 single blocks; do
-	go run -C jobs/hashchain/_asm . $kernels -out "$work/$kernels.s" -stubs "$work/$kernels.go" -pkg hashchain
+	go run -C jobs/hash/hashchain/_asm . $kernels -out "$work/$kernels.s" -stubs "$work/$kernels.go" -pkg hashchain
 	for kind in s go; do # the first line names the command
 		tail -n +2 "$work/$kernels.$kind" >"$work/new"
-		tail -n +2 "jobs/hashchain/${kernels}_amd64.$kind" | cmp - "$work/new" || {
-			echo "jobs/hashchain/${kernels}_amd64.$kind is out of date: run go generate ./jobs/hashchain"
+		tail -n +2 "jobs/hash/hashchain/${kernels}_amd64.$kind" | cmp - "$work/new" || {
+			echo "jobs/hash/hashchain/${kernels}_amd64.$kind is out of date: run go generate ./jobs/hash/hashchain"
 			exit 1
 		}
 	done
@@ -49,7 +49,7 @@ done
 
 say 'kernels with CPU features disabled'
 for off in cpu.avx512f=off cpu.avx512f=off,cpu.bmi2=off cpu.avx512f=off,cpu.avx2=off; do
-	GODEBUG=$off go test -vet=off -short ./jobs/hashchain
+	GODEBUG=$off go test -vet=off -short ./jobs/hash/hashchain
 done
 
 # setup.sh deploys on Linux on arm64 by default. go vet sees each file of that platform, on this machine or for macOS.
@@ -71,7 +71,7 @@ find ec2 jobs node sync web -name '*_other.go' | sed 's|/[^/]*$||' | sort -u | w
 done
 
 say 'hashing without assembly'
-go test -vet=off -tags purego ./jobs/hashchain
+go test -vet=off -tags purego ./jobs/hash/hashchain
 
 if [ "$long" = yes ]; then
 	say 'arm64 build'
@@ -82,7 +82,7 @@ if [ "$long" = yes ]; then
 	GOOS=darwin GOARCH=arm64 go vet -gcflags=all="$unoptimised" ./...
 
 	say 'a worker without assembly'
-	go test -vet=off -tags purego ./jobs/worker
+	go test -vet=off -tags purego ./jobs/hash/hashworker
 fi
 
 # Exit status 3 means that something was found; any other but 0, that the database cannot be reached.
@@ -104,8 +104,8 @@ fi
 
 say shellcheck
 if command -v shellcheck >/dev/null 2>&1; then
-	shellcheck -x scripts/check scripts/repeat scripts/package scripts/container/build scripts/packaging/*.sh scripts/*.sh scripts/setup/*.sh scripts/deploy/*.sh .ci/run .ci/install .ci/github-env node/e2e/testdata/guest/*
-	for stand in node/e2e/testdata/deploy/*; do
+	shellcheck -x scripts/check scripts/repeat scripts/package scripts/container/build scripts/packaging/*.sh scripts/*.sh scripts/setup/*.sh scripts/deploy/*.sh .ci/run .ci/install .ci/github-env node/tests/e2e/testdata/guest/*
+	for stand in node/tests/e2e/testdata/deploy/*; do
 		case $(head -n 1 "$stand") in '#!/bin/sh') shellcheck "$stand" ;; esac
 	done
 else
@@ -123,24 +123,24 @@ fi
 # scripts/joinclients checks that the joined files are current.
 say 'the Python client: ruff and mypy'
 if command -v ruff >/dev/null 2>&1; then
-	ruff check --config .ci/ruff.toml --no-cache web/clients/source/python web/clients/setup.py web/client/examples/*.py node/e2e/testdata/shop.py \
-		node/e2e/testdata/clients/c*.py node/e2e/testdata/clients/installed node/optiontest/testdata/*.py scripts/compare node/e2e/testdata/monitoring
-	ruff format --config .ci/ruff.toml --no-cache --diff web/clients/source/python web/clients/setup.py web/client/examples/*.py node/e2e/testdata/shop.py \
-		node/e2e/testdata/clients/c*.py node/e2e/testdata/clients/installed node/optiontest/testdata/*.py scripts/compare node/e2e/testdata/monitoring
+	ruff check --config .ci/ruff.toml --no-cache web/clients/source/python web/clients/setup.py web/client/examples/*.py node/tests/e2e/testdata/shop.py \
+		node/tests/e2e/testdata/clients/c*.py node/tests/e2e/testdata/clients/installed node/tests/optiontest/testdata/*.py scripts/compare node/tests/e2e/testdata/monitoring
+	ruff format --config .ci/ruff.toml --no-cache --diff web/clients/source/python web/clients/setup.py web/client/examples/*.py node/tests/e2e/testdata/shop.py \
+		node/tests/e2e/testdata/clients/c*.py node/tests/e2e/testdata/clients/installed node/tests/optiontest/testdata/*.py scripts/compare node/tests/e2e/testdata/monitoring
 else
 	missing 'ruff is not installed'
 fi
 if command -v mypy >/dev/null 2>&1; then
 	mypy --strict --python-version 3.9 --cache-dir "$work/mypy" web/clients/source/python web/clients/*.py web/client/examples/*.py \
-		node/e2e/testdata/shop.py scripts/compare/*.py
+		node/tests/e2e/testdata/shop.py scripts/compare/*.py
 else
 	missing 'mypy is not installed'
 fi
 
 say 'the Django backend: ruff and mypy'
 if command -v ruff >/dev/null 2>&1; then
-	ruff check --config .ci/ruff.toml --no-cache --target-version py311 web/clients/workmanager_django node/e2e/testdata/django_site
-	ruff format --config .ci/ruff.toml --no-cache --target-version py311 --diff web/clients/workmanager_django node/e2e/testdata/django_site
+	ruff check --config .ci/ruff.toml --no-cache --target-version py311 web/clients/workmanager_django node/tests/e2e/testdata/django_site
+	ruff format --config .ci/ruff.toml --no-cache --target-version py311 --diff web/clients/workmanager_django node/tests/e2e/testdata/django_site
 else
 	missing 'ruff is not installed'
 fi
@@ -153,8 +153,8 @@ fi
 
 say 'the Celery transport: ruff and mypy'
 if command -v ruff >/dev/null 2>&1; then
-	ruff check --config .ci/ruff.toml --no-cache web/clients/workmanager_celery node/e2e/testdata/celery_site
-	ruff format --config .ci/ruff.toml --no-cache --diff web/clients/workmanager_celery node/e2e/testdata/celery_site
+	ruff check --config .ci/ruff.toml --no-cache web/clients/workmanager_celery node/tests/e2e/testdata/celery_site
+	ruff format --config .ci/ruff.toml --no-cache --diff web/clients/workmanager_celery node/tests/e2e/testdata/celery_site
 else
 	missing 'ruff is not installed'
 fi
@@ -168,8 +168,8 @@ fi
 say 'the JavaScript client and the typed modules of the dashboard: eslint and tsc'
 if [ -n "${WORKMANAGER_E2E_NPM:-}" ]; then
 	modules=$WORKMANAGER_E2E_NPM/node_modules
-	"$modules/.bin/eslint" --config .ci/eslint.config.mjs --max-warnings 0 web/clients/source/javascript node/e2e/testdata/clients/c*.mjs node/e2e/testdata/clients/installed \
-		node/optiontest/testdata/*.mjs scripts/compare/*.mjs node/e2e/testdata/monitoring/*.mjs
+	"$modules/.bin/eslint" --config .ci/eslint.config.mjs --max-warnings 0 web/clients/source/javascript node/tests/e2e/testdata/clients/c*.mjs node/tests/e2e/testdata/clients/installed \
+		node/tests/optiontest/testdata/*.mjs scripts/compare/*.mjs node/tests/e2e/testdata/monitoring/*.mjs
 	"$modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --skipLibCheck --target es2022 --lib es2022 --module node16 \
 		--typeRoots "$modules/@types" --types node web/clients/source/javascript/*.mjs web/clients/*.mjs scripts/compare/*.mjs
 	typed=$(grep -l '^// @ts-check' web/assets/*.js)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/sync/wire"
 )
 
@@ -77,7 +77,7 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 
 	if req.ProtoMax < wire.ProtoInputs { // the peer would park a medium input with its row, and fetch it all the same
 		for i := range c.Rows {
-			c.Rows[i].Small = content.OnlySmall(c.Rows[i].Small)
+			c.Rows[i].Small = blobstore.OnlySmall(c.Rows[i].Small)
 		}
 	}
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // A decision is an operation that the peer would repeat unless it reads the outcome first: a round of leases, a

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // fallbackDelay is the head start of the peer's first address. It is well below deadSilenceLimit.

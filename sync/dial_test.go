@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/sync/gossip"
 )
 

@@ -70,7 +70,7 @@
 //
 // Engine (engine.go) connects the parts and runs their loops (run.go). store.go has what it needs of a store.
 // Three parts share one mutex and the state of the session. They start no goroutine, so the simulator
-// (node/internal/tools/sim) can drive them:
+// (node/tools/sim) can drive them:
 //
 //	core.go        core, the protocol: take.go reads the peer's feed, and answer.go serves this node's
 //	effects.go     acknowledges the rows whose blobs have arrived

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/sync/wire"
 )
 

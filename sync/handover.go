@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // handoverPoll is how often HandOver checks whether the peer has confirmed everything.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // InputCache is the part of a store that keeps the inputs of failed jobs for a retry. A failed job is

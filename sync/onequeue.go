@@ -6,21 +6,21 @@ import (
 	"net/http"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lease"
+	"workmanager/jobs/hash/hashlease"
 )
 
 // HashQueue is a Host that serves the peer's hash workers. A node announces that with Load.Heads.
 type HashQueue interface {
 	// GiveWanted makes another node the home of the wanted jobs. It returns their number, and the remaining heads.
-	GiveWanted(ctx context.Context, to string, f Fetch) (int, lease.Heads, error)
+	GiveWanted(ctx context.Context, to string, f Fetch) (int, hashlease.Heads, error)
 	// ReportHere applies a worker's reports without forwarding any.
 	ReportHere(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error)
 }
 
 // Fetch is a request for the waiting jobs that a worker should get next.
 type Fetch struct {
-	Wants  []lease.Want `json:"wants"`
-	IsIdle bool         `json:"idle,omitempty"` // no job waits at the caller
+	Wants  []hashlease.Want `json:"wants"`
+	IsIdle bool             `json:"idle,omitempty"` // no job waits at the caller
 }
 
 type fetchCall struct {
@@ -29,20 +29,20 @@ type fetchCall struct {
 }
 
 type fetchReply struct {
-	Moved int         `json:"moved"`
-	Last  jobs.LSeq   `json:"last"` // the moved rows are in the feed up to here
-	Heads lease.Heads `json:"heads"`
+	Moved int             `json:"moved"`
+	Last  jobs.LSeq       `json:"last"` // the moved rows are in the feed up to here
+	Heads hashlease.Heads `json:"heads"`
 }
 
 // Fetch calls the peer's GiveWanted, and waits for the moved rows until ctx is done.
-func (e *Engine) Fetch(ctx context.Context, f Fetch) (int, lease.Heads, error) {
+func (e *Engine) Fetch(ctx context.Context, f Fetch) (int, hashlease.Heads, error) {
 	var out fetchReply
 	err := e.net.call(ctx, stealTimeout, http.MethodPost, "/peer/fetch", fetchCall{e.net.caller, f}, &out)
 	if err != nil {
 		if !errors.Is(err, ErrNoPeer) {
 			e.mon.warn("fetch", "cannot move jobs from the peer; will retry", "err", err)
 		}
-		return 0, lease.Heads{}, err
+		return 0, hashlease.Heads{}, err
 	}
 	e.mon.count.stolen.Add(int64(max(out.Moved, 0)))
 	for out.Moved > 0 && err == nil && !e.ReadTo(ctx, out.Last) {

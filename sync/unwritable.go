@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 const (
@@ -17,7 +17,7 @@ const (
 	peerRecoveryTime = 10 * time.Second
 )
 
-// BlobFiles is the directory in which the store keeps large blobs. A *content.Files fits.
+// BlobFiles is the directory in which the store keeps large blobs. A *blobstore.Files fits.
 type BlobFiles interface {
 	// WriteError returns an error if no file has been writable for some time, for a reason other than a lack of space.
 	WriteError() error

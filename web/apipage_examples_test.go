@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// exampleSetup precedes the examples. TestDocs_commands in node/e2e runs them all, in the page's order.
+// exampleSetup precedes the examples. TestDocs_commands in node/tests/e2e runs them all, in the page's order.
 const exampleSetup = `NODE=http://127.0.0.1:5000
 CHAIN=$(workmanager enqueue README.md -n 100000 --checkpoints 4 -o id); workmanager job wait $CHAIN
 SUM=$(sha512sum <README.md | cut -c1-128)

@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	// sourcePath matches a path from the root of the repository, such as `sync/ack.go` or `node/run`.
+	// sourcePath matches a path from the root of the repository, such as `sync/ack.go` or `node/runner`.
 	sourcePath = regexp.MustCompile("`((?:ec2|jobs|node|scripts|sync|web)(?:/[\\w./*-]+)?)`")
 	// sourceName matches a name and its file, such as `Store.Run` in `jobs/store/core_writer.go`.
 	sourceName = regexp.MustCompile("`(?:(\\w+)\\.)?(\\w+)`\\s+in\\s+`([\\w/]+\\.go)`")

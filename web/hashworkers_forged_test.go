@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/hashchain"
-	"workmanager/node/keys"
+	"workmanager/jobs/hash/hashchain"
+	"workmanager/node/service/keys"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/hashchain"
+	"workmanager/jobs/hash/hashchain"
 	"workmanager/node"
 	"workmanager/web/api"
 )

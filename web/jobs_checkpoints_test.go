@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
-	"workmanager/jobs/hashchain"
+	"workmanager/jobs/hash/hashchain"
 	"workmanager/jobs/receipt"
 	"workmanager/web/api"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/web/admission"
 	"workmanager/web/api"
 )
@@ -168,7 +168,7 @@ func reserveLeases(a *admission.Allowance, leases []jobs.TaskLease) (int, error)
 	}
 }
 
-// maxMediumInputBytes bounds the inputs above content.SmallBytes in one batch. The worker downloads the others.
+// maxMediumInputBytes bounds the inputs above blobstore.SmallBytes in one batch. The worker downloads the others.
 const maxMediumInputBytes = 2 << 20
 
 // inputBudget is the bytes that a batch has left for medium inputs.
@@ -176,7 +176,7 @@ type inputBudget int64
 
 // take reports whether an input of that size goes in the batch, and counts it.
 func (b *inputBudget) take(size int64) bool {
-	if size <= content.SmallBytes {
+	if size <= blobstore.SmallBytes {
 		return size > 0
 	}
 	if size > min(int64(*b), api.MaxInlineBytes) {

@@ -14,7 +14,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 	"workmanager/web"
 	"workmanager/web/api"
 )

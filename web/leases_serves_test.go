@@ -9,7 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node"
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 	"workmanager/web"
 	"workmanager/web/api"
 )

@@ -20,7 +20,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
-	"workmanager/jobs/textfile"
+	"workmanager/jobs/lib/textfile"
 	"workmanager/web"
 	"workmanager/web/api"
 )

@@ -15,8 +15,8 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
-	nodefleet "workmanager/node/fleet"
-	"workmanager/node/keys"
+	nodefleet "workmanager/node/service/fleet"
+	"workmanager/node/service/keys"
 	"workmanager/web"
 	"workmanager/web/api"
 )

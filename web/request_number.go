@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 // Many languages print a whole number as 1000.0 or 1e+06. Every route accepts these spellings in place

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 	"workmanager/web/timetext"
 )
 

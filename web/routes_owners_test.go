@@ -20,11 +20,11 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/hashchain"
+	"workmanager/jobs/hash/hashchain"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 	"workmanager/web"
 	"workmanager/web/api"
 )

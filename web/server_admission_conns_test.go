@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 	"workmanager/web"
 	"workmanager/web/auth"
 )

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 )
 
 // revokedBound is how long after its revocation a token may be of use, on a

@@ -59,7 +59,7 @@ type jobFinder interface {
 // idFunc is the type of Config.NewID.
 type idFunc func(ctx context.Context, key string) (jobs.ID, error)
 
-// Leaser serves hash workers in other processes. Lease and Report implement worker.Source. All
+// Leaser serves hash workers in other processes. Lease and Report implement hashworker.Source. All
 // methods are safe for concurrent use.
 type Leaser interface {
 	Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, error)

@@ -11,23 +11,23 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
-	"workmanager/node/tasks"
-	"workmanager/node/tasks/taskstest"
+	"workmanager/node/service/programjobs"
+	"workmanager/node/service/programjobs/programjobstest"
 )
 
 // taskQueue is the real program queue as a web.Tasks that counts unreleased uploads. Tests embed it to inject faults.
 // No loop runs, so leases do not expire on a busy machine.
 type taskQueue struct {
-	*tasks.Dispatcher
-	*tasks.Blobs
-	node   *taskstest.Node
+	*programjobs.Dispatcher
+	*programjobs.Blobs
+	node   *programjobstest.Node
 	limits jobs.Limits
 	held   atomic.Int64 // unreleased uploads
 }
 
 func newTasks(t testing.TB) *taskQueue {
 	t.Helper()
-	n := taskstest.Open(t, t.TempDir(), store.Options{Now: time.Now, KeepInputs: true}, tasks.Config{})
+	n := programjobstest.Open(t, t.TempDir(), store.Options{Now: time.Now, KeepInputs: true}, programjobs.Config{})
 	t.Cleanup(func() {
 		n.Tasks.Stop()
 		if err := n.Store.Close(); err != nil {
@@ -160,7 +160,7 @@ func unwrapUpload(u jobs.Upload) jobs.Upload {
 	return u
 }
 
-// Receive calls the store with the test's size limit, because the limit of taskstest is fixed.
+// Receive calls the store with the test's size limit, because the limit of programjobstest is fixed.
 func (k *taskQueue) Receive(ctx context.Context, body io.Reader) (jobs.Upload, error) {
 	return k.wrapUpload(k.node.Store.Blobs.Upload(ctx, body, k.limits.InputBytes))
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/node"
-	"workmanager/node/nodetest"
+	"workmanager/node/tests/nodetest"
 	"workmanager/web/api"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
-	"workmanager/jobs/hashchain"
+	"workmanager/jobs/hash/hashchain"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/web"

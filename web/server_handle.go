@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
-	"workmanager/jobs/textfile"
+	"workmanager/jobs/lib/textfile"
 	"workmanager/web/upload"
 )
 

@@ -18,7 +18,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/node"
-	"workmanager/node/nodetest"
+	"workmanager/node/tests/nodetest"
 	"workmanager/web"
 	"workmanager/web/api"
 	"workmanager/web/auth"

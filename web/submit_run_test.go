@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
-	"workmanager/node/nodetest"
+	"workmanager/node/tests/nodetest"
 	"workmanager/web/api"
 )
 

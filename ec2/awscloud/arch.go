@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 // armType matches the types with Arm processors: those with a g after the generation, and a1. The pattern is right for

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/ec2"
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // slotPath is the metadata path of the slot's tag.

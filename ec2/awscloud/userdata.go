@@ -12,7 +12,7 @@ import (
 	"text/template"
 	"time"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 // UserData is the boot script of an instance. Both nodes must render the same bytes, since EC2 rejects an idempotency

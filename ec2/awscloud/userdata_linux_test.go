@@ -19,7 +19,7 @@ import (
 func TestUserData_powersOffUnderInhibitorLock(t *testing.T) {
 	tier.Slow(t)
 	jobstest.SkipIfRace(t)
-	guest, err := filepath.Abs("../../node/e2e/testdata/guest")
+	guest, err := filepath.Abs("../../node/tests/e2e/testdata/guest")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"workmanager/jobs/disk"
+	"workmanager/jobs/lib/disk"
 )
 
 // BackdateTime is how far Command.ListChanges moves the modification time of a new file into the past.

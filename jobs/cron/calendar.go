@@ -1,5 +1,5 @@
 // Package cron defines schedules, which submit a job at the times of a crontab expression. One such time
-// is a slot. The package computes slots and their jobs, and has no clock; node/tasks submits the jobs.
+// is a slot. The package computes slots and their jobs, and has no clock; node/service/programjobs submits the jobs.
 package cron
 
 import (
@@ -16,7 +16,7 @@ import (
 	gocron "github.com/netresearch/go-cron"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 const (

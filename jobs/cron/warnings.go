@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 // fixedZones has the zones without summer time whose names are often used for a region that has it.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/hashchain"
+	"workmanager/jobs/hash/hashchain"
 )
 
 // Queue is the part of a queue that clients and workers use.

@@ -23,7 +23,7 @@
 // that too, and it often passes, whereas a deletion is final. So the warning may come first.
 //
 // A threshold that concerns only one task reads better beside it. So jobs/store/backup has the budget of a backup folder,
-// jobs/store has the thresholds of compaction, background deletion and the file's growth, and node/status has the forecast.
+// jobs/store has the thresholds of compaction, background deletion and the file's growth, and node/service/status has the forecast.
 //
 // An output that is refused for jobs.MaxOutputWait fails its job. Two alternatives were rejected:
 //

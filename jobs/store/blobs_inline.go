@@ -7,15 +7,15 @@ import (
 	"io/fs"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// The SQL table "contents" stores blobs by hash: small attached files, and medium inputs (see content.IsMedium).
+// The SQL table "contents" stores blobs by hash: small attached files, and medium inputs (see blobstore.IsMedium).
 // A medium blob is a file unless the table has it. A blob that a job references
 // may move from the table to a file, but never back. So a reader that asks the table first cannot miss it.
 
-// IsFileSQL is true for the rows of the SQL table "names" whose blob should be a file. Its argument is content.SmallBytes.
+// IsFileSQL is true for the rows of the SQL table "names" whose blob should be a file. Its argument is blobstore.SmallBytes.
 const IsFileSQL = `size > ? AND sum NOT IN (SELECT sum FROM contents)`
 
 const (
@@ -37,7 +37,7 @@ type inlineUsage struct {
 
 // add counts a blob of the given size, or with the sign -1 discounts it. It ignores small blobs.
 func (u *inlineUsage) add(sign, size int64) {
-	if size > content.SmallBytes {
+	if size > blobstore.SmallBytes {
 		u.bytes += sign * size
 		u.pageBytes += sign * pageBytesOf(size)
 	}
@@ -74,7 +74,7 @@ func (s *Blobs) loadInlineUsage(ctx context.Context) error {
 		err := r.Scan(&size)
 		usage.add(1, size)
 		return err
-	}, content.SmallBytes)
+	}, blobstore.SmallBytes)
 
 	s.addInlineUsage(usage)
 	return wrap("count the inputs in the database", err)
@@ -89,9 +89,9 @@ func (s *Blobs) addInlineUsage(u inlineUsage) {
 }
 
 // readInline returns the verified bytes of a blob from the row t, or else from the table. The error is
-// content.ErrDamaged, or fs.ErrNotExist if the database lacks the blob.
+// blobstore.ErrDamaged, or fs.ErrNotExist if the database lacks the blob.
 func (s *Blobs) readInline(ctx context.Context, t *taskRow, c jobs.Content) (b []byte, err error) {
-	if c.Size > content.MediumBytes {
+	if c.Size > blobstore.MediumBytes {
 		return nil, fs.ErrNotExist
 	}
 
@@ -105,7 +105,7 @@ func (s *Blobs) readInline(ctx context.Context, t *taskRow, c jobs.Content) (b [
 	case err != nil:
 		return nil, s.readError("read a blob", err)
 	case sha512.Sum512(b) != c.Sum:
-		return nil, content.ErrDamaged
+		return nil, blobstore.ErrDamaged
 	}
 	return b, nil
 }
@@ -113,7 +113,7 @@ func (s *Blobs) readInline(ctx context.Context, t *taskRow, c jobs.Content) (b [
 // place stores a blob that gets a reference by hash. b has its bytes, or is nil if the blob is already stored.
 // A medium blob that has a file is kept only there, so that an output that equals an input frees the input's place.
 func (w *refWriter) place(c jobs.Content, b []byte) error {
-	if content.IsMedium(c.Size) && w.blobs.files.Has(c.Sum) && w.holdFile(c.Sum) {
+	if blobstore.IsMedium(c.Size) && w.blobs.files.Has(c.Sum) && w.holdFile(c.Sum) {
 		return w.deleteInline(deleteInlineSQL, c)
 	}
 	if b == nil {
@@ -157,7 +157,7 @@ func (w *refWriter) deleteInline(query string, c jobs.Content) error {
 // deleteInlineBlobs deletes the blobs in the table that lost their last reference in this transaction.
 func (w *refWriter) deleteInlineBlobs() error {
 	for _, c := range w.unreferenced {
-		if c.Size > content.MediumBytes {
+		if c.Size > blobstore.MediumBytes {
 			continue
 		}
 		if err := w.deleteInline(deleteUnusedSQL, c); err != nil {

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
-	"workmanager/jobs/disk"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/lib/disk"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -53,7 +53,7 @@ func (s spaceFixture) fetchBlobs() (requests int) {
 
 func TestInline_onlyAMediumInputIsStoredInTheDatabase(t *testing.T) {
 	t.Parallel()
-	for size, wantFiles := range map[int]int64{content.SmallBytes + 1: 0, content.MediumBytes: 0, content.MediumBytes + 1: 1} {
+	for size, wantFiles := range map[int]int64{blobstore.SmallBytes + 1: 0, blobstore.MediumBytes: 0, blobstore.MediumBytes + 1: 1} {
 		s := keptInputStore{newQuotaStore(t)}
 		input := strings.Repeat("x", size)
 		id := s.submit(input)
@@ -111,7 +111,7 @@ func TestInline_furtherInputsAreFilesUntilTheRoomIsFull(t *testing.T) {
 func TestInline_doesNotCountAgainstTheLimitsOfTheDatabase(t *testing.T) {
 	t.Parallel()
 	const count, maxRowBytes = 100, 1200
-	for _, size := range []int{content.SmallBytes + 1, 5000, 6200, 8100, mediumInput, content.MediumBytes} {
+	for _, size := range []int{blobstore.SmallBytes + 1, 5000, 6200, 8100, mediumInput, blobstore.MediumBytes} {
 		s := newMarginStore(t, 0, emptyDisk)
 		empty := s.Usage().Used
 		for range count {
@@ -134,11 +134,11 @@ func TestInline_uploadsThatWaitTakeBoundedMemory(t *testing.T) {
 	const maxMemory = 8 << 20
 	s := newMarginStore(t, 0, emptyDisk)
 	upload := func() *Upload {
-		return jobstest.Must(s.Blobs.Upload(t.Context(), s.newBlob(content.MediumBytes), roomyDisk))
+		return jobstest.Must(s.Blobs.Upload(t.Context(), s.newBlob(blobstore.MediumBytes), roomyDisk))
 	}
 
 	var waiting []*Upload
-	for range maxMemory/content.MediumBytes + 2 {
+	for range maxMemory/blobstore.MediumBytes + 2 {
 		waiting = append(waiting, upload())
 	}
 	if got := s.Blobs.files.Count(); got != 2 {
@@ -216,7 +216,7 @@ func TestInline_travelsWithTheFirstRevisionsToAPeerWithRoom(t *testing.T) {
 func TestInline_inputSurvivesTheLossOfAnAttachedFile(t *testing.T) {
 	t.Parallel()
 	s := newSpaceFixture(t)
-	input, file := strings.Repeat("x", mediumInput), strings.Repeat("y", content.MediumBytes+1)
+	input, file := strings.Repeat("x", mediumInput), strings.Repeat("y", blobstore.MediumBytes+1)
 	order := s.order("ann", "mail", "")
 	order.Input = s.upload(input)
 	order.Files = []jobs.OrderFile{{Path: "file", Upload: s.upload(file)}}
@@ -242,7 +242,7 @@ func TestInline_seededJobsKeepTheirBlobsAndTheCount(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	t.Parallel()
 	const limit = 50_000
-	sizes := []int{100, content.SmallBytes + 1, 9000, mediumInput, mediumInput + 1, content.MediumBytes, content.MediumBytes + 1}
+	sizes := []int{100, blobstore.SmallBytes + 1, 9000, mediumInput, mediumInput + 1, blobstore.MediumBytes, blobstore.MediumBytes + 1}
 
 	for seed := range uint64(tier.Repeats(3, 50)) {
 		rng := rand.New(rand.NewPCG(seed, 0))

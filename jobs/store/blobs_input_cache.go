@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/space"
 	"workmanager/jobs/store/internal/sqlrows"
 )
@@ -110,7 +110,7 @@ func (s *Blobs) findUncached(ctx context.Context) error {
 
 // holdOrFetch pins a blob, after fetching the blob if necessary. A retry is new work, so the blob must leave
 // the margin for outputs.
-func (s *Blobs) holdOrFetch(ctx context.Context, t *taskRow, c jobs.Content, fetch func(jobs.Content) (io.ReadCloser, error)) (*content.Held, error) {
+func (s *Blobs) holdOrFetch(ctx context.Context, t *taskRow, c jobs.Content, fetch func(jobs.Content) (io.ReadCloser, error)) (*blobstore.Held, error) {
 	if held, ok := s.files.Hold(c.Sum); ok {
 		return held, nil
 	}
@@ -129,7 +129,7 @@ func (s *Blobs) holdOrFetch(ctx context.Context, t *taskRow, c jobs.Content, fet
 	held, err := s.files.Receive(ctx, io.LimitReader(body, c.Size), c.Size)
 	if err == nil && held.Sum != c.Sum {
 		held.Release()
-		return nil, fmt.Errorf("copy an input from the peer: %w", content.ErrDamaged)
+		return nil, fmt.Errorf("copy an input from the peer: %w", blobstore.ErrDamaged)
 	}
 	return held, err
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest"
 )
 
@@ -96,8 +96,8 @@ func TestKeepInputs_keepsASmallInputAsLongAsTheOutput(t *testing.T) {
 		{name: "empty output", input: "in", isKept: true},
 		{name: "equal to the output", input: "in", output: "in", isKept: true},
 		{name: "also attached", input: "in", files: []string{"in", "other"}, isKept: true},
-		{name: "at the limit", input: strings.Repeat("x", content.SmallBytes), isKept: true},
-		{name: "over the limit", input: strings.Repeat("x", content.SmallBytes+1)},
+		{name: "at the limit", input: strings.Repeat("x", blobstore.SmallBytes), isKept: true},
+		{name: "over the limit", input: strings.Repeat("x", blobstore.SmallBytes+1)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newKeptInputStore(t)

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/space"
 )
 
@@ -47,7 +47,7 @@ func (w *refWriter) freedBytes(n int64) (int64, error) {
 // checkLastQuarter returns an error if the job of r may not keep an output that has been received.
 func (w *refWriter) checkLastQuarter(r row, output jobs.Content) error {
 	owner := r.job.Owner
-	if owner == "" || output.Size <= content.SmallBytes { // small blobs are in the database
+	if owner == "" || output.Size <= blobstore.SmallBytes { // small blobs are in the database
 		return nil
 	}
 	m, err := w.blobs.measure()
@@ -71,7 +71,7 @@ func (s *Leases) UploadOutput(ctx context.Context, ticket string, r io.Reader, m
 	var job *jobs.Job // loaded only when the upload reaches the last quarter
 	return s.blobs.Upload(space.WithPurpose(ctx, space.Output), readerFunc(func(p []byte) (int, error) {
 		n, readErr := r.Read(p)
-		if read += int64(n); read <= content.SmallBytes {
+		if read += int64(n); read <= blobstore.SmallBytes {
 			return n, readErr
 		}
 		m, err := s.blobs.measure()

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -23,7 +23,7 @@ func (s *Blobs) findMissingBlobs(ctx context.Context) error {
 		onDisk[sum] = true
 	}
 
-	sums, err := sqlrows.Collect(ctx, s.w.db.conn.QueryContext, fileSumsSQL, sqlrows.Column[[]byte], content.SmallBytes)
+	sums, err := sqlrows.Collect(ctx, s.w.db.conn.QueryContext, fileSumsSQL, sqlrows.Column[[]byte], blobstore.SmallBytes)
 	if err != nil {
 		return fmt.Errorf("list referenced blobs: %w", err)
 	}

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
-	"workmanager/jobs/disk"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/lib/disk"
 	"workmanager/jobs/space"
 	"workmanager/jobs/store/internal/datadir"
 )
@@ -94,7 +94,7 @@ func (s *marginStore) followUp(owner string, size int) error {
 
 // fill submits inputs of shrinking sizes until even the smallest file is refused.
 func (s *marginStore) fill(owner string, random *rand.Rand) (ids []jobs.ID) {
-	for size := marginRoom / 8; size > content.SmallBytes; {
+	for size := marginRoom / 8; size > blobstore.SmallBytes; {
 		id, err := s.submit(owner, size+random.IntN(1000))
 		if jobs.IsNoRoom(err) {
 			size = size * 3 / 5
@@ -204,7 +204,7 @@ func TestMargin_followUpsLeaveHalfOfItToOutputs(t *testing.T) {
 func TestMargin_clientThatMarksEverySubmitLeavesRoomForOthers(t *testing.T) {
 	t.Parallel()
 	const stop = marginRoom / 32 * 23
-	for _, sizes := range [][]int{{content.SmallBytes}, {50_000}, {50_000, content.SmallBytes}} {
+	for _, sizes := range [][]int{{blobstore.SmallBytes}, {50_000}, {50_000, blobstore.SmallBytes}} {
 		s := newMarginStore(t, marginRoom, disk.Space{Total: roomyDisk, Free: roomyDisk})
 		used := 0
 		for _, size := range sizes {
@@ -289,7 +289,7 @@ func TestMargin_loneInputMayUseTheWholeLimit(t *testing.T) {
 		if err != nil {
 			t.Fatalf("owner %q: got %v, want an input of the whole limit accepted", owner, err)
 		}
-		jobstest.Check(t, s.complete(id, content.SmallBytes))
+		jobstest.Check(t, s.complete(id, blobstore.SmallBytes))
 		jobstest.Must(s.Leases.DropOutputs(t.Context(), []jobs.ID{id}))
 
 		// A job's own upload is no other user of the limit.

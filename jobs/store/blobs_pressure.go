@@ -33,7 +33,7 @@ func (s *Blobs) Pressure() Pressure {
 	}
 }
 
-// measure is content.Files.Measure with the size of the database.
+// measure is blobstore.Files.Measure with the size of the database.
 func (s *Blobs) measure() (space.Files, error) {
 	m, err := s.files.Measure()
 	m.DatabaseBytes = max(s.Disk().StoreBytes-s.disk.inlineBytes.Load(), 0)

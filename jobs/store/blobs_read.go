@@ -12,7 +12,7 @@ import (
 	"strconv"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 )
 
 // errNoBlob reports why a job lacks a blob (stored input or output), stderr or lease.
@@ -24,14 +24,14 @@ func errNoBlob(id jobs.ID, what, why string) error {
 // zero taskRow. If the blob is missing or damaged, openBlob calls handleLostBlob and returns fs.ErrNotExist.
 func (s *Blobs) openBlob(ctx context.Context, t *taskRow, c jobs.Content) (io.ReadSeekCloser, error) {
 	body, err := s.openChecked(ctx, t, c)
-	isDamaged := errors.Is(err, content.ErrDamaged)
+	isDamaged := errors.Is(err, blobstore.ErrDamaged)
 	if !isDamaged && !errors.Is(err, fs.ErrNotExist) {
 		return body, err
 	}
 	return nil, cmp.Or(s.handleLostBlob(context.WithoutCancel(ctx), c.Sum, t.n, isDamaged), fs.ErrNotExist)
 }
 
-// openChecked is openBlob without the call of handleLostBlob: a blob that does not match its hash yields content.ErrDamaged.
+// openChecked is openBlob without the call of handleLostBlob: a blob that does not match its hash yields blobstore.ErrDamaged.
 func (s *Blobs) openChecked(ctx context.Context, t *taskRow, c jobs.Content) (io.ReadSeekCloser, error) {
 	switch {
 	case c.Size == 0:
@@ -45,7 +45,7 @@ func (s *Blobs) openChecked(ctx context.Context, t *taskRow, c jobs.Content) (io
 	if err == nil {
 		return nopCloser{bytes.NewReader(b)}, nil
 	}
-	if err != fs.ErrNotExist || c.Size <= content.SmallBytes {
+	if err != fs.ErrNotExist || c.Size <= blobstore.SmallBytes {
 		return nil, err
 	}
 
@@ -169,7 +169,7 @@ func (s *Blobs) BlobHead(ctx context.Context, id jobs.ID, c jobs.Content, limit 
 		return nil
 	}
 	var body io.ReadCloser
-	if c.Size > max(limit, content.MediumBytes) && t.Source == nil {
+	if c.Size > max(limit, blobstore.MediumBytes) && t.Source == nil {
 		body, err = s.files.Open(c.Sum)
 	} else {
 		body, err = s.openChecked(ctx, &t, c)

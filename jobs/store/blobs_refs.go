@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/space"
 	"workmanager/jobs/store/internal/datadir"
 )
@@ -29,7 +29,7 @@ const (
 
 // Upload is a received blob: a file, or a blob in memory that is committed together with
 // the first reference. See jobs.Upload.
-type Upload struct{ held *content.Held }
+type Upload struct{ held *blobstore.Held }
 
 func (u *Upload) Content() jobs.Content { return jobs.Content{Sum: u.held.Sum, Size: u.held.Size} }
 
@@ -104,7 +104,7 @@ type refWriter struct {
 	unreferenced     []jobs.Content   // blobs that lost a reference
 	erased           []ownedBlob      // blobs of purged jobs
 	uploadRefChanges []uploadRefChange
-	held             []*content.Held       // files that must not be deleted meanwhile
+	held             []*blobstore.Held     // files that must not be deleted meanwhile
 	arrived          map[jobs.Value][]byte // the blobs inside the peer's row that is being applied
 	uncached         []jobs.ID             // failed jobs whose inputs must be fetched
 }
@@ -302,7 +302,7 @@ func (w *refWriter) checkQuota(owner string, p space.Purpose, more ...jobs.Uploa
 			continue
 		}
 		uploaded += w.uploads.unreferencedBytes(owner, u.Content().Sum)
-		if u.Content().Size <= content.SmallBytes { // usually copied into each job's row, so a duplicate counts too
+		if u.Content().Size <= blobstore.SmallBytes { // usually copied into each job's row, so a duplicate counts too
 			size += u.Content().Size
 			continue
 		}
@@ -366,7 +366,7 @@ func (w *refWriter) commit() {
 	}
 	var files []jobs.Value
 	for _, c := range w.unreferenced {
-		if c.Size > content.SmallBytes {
+		if c.Size > blobstore.SmallBytes {
 			files = append(files, c.Sum)
 		}
 	}
@@ -403,8 +403,8 @@ func (w *refWriter) reset() {
 // missing because the disk was damaged or an old backup was restored.
 func (s *Blobs) openBlobs(ctx context.Context) (err error) {
 	datadir.ClearBackups(s.dir, s.opt.Log)
-	opt := content.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, WALBytes: s.disk.walBytes, Log: s.opt.Log, StatDisk: s.opt.StatDisk}
-	s.files, err = content.Open(filepath.Join(s.dir, datadir.Blobs), opt)
+	opt := blobstore.Options{Named: s.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, WALBytes: s.disk.walBytes, Log: s.opt.Log, StatDisk: s.opt.StatDisk}
+	s.files, err = blobstore.Open(filepath.Join(s.dir, datadir.Blobs), opt)
 	if err != nil {
 		return err
 	}

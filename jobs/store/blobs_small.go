@@ -9,11 +9,11 @@ import (
 	"slices"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// An input or output of up to content.SmallBytes is stored in its job's row of the SQL table "tasks". It then
+// An input or output of up to blobstore.SmallBytes is stored in its job's row of the SQL table "tasks". It then
 // costs no statement and no index entry of its own. Attached files are always stored by hash, since
 // many jobs share them: see blobs_refs.go.
 
@@ -32,9 +32,9 @@ func (t *taskRow) smallBlob(sum jobs.Value) []byte {
 // if the blob is not a small input or output.
 func (t *taskRow) smallColumn(sum []byte, as role) *[]byte {
 	switch {
-	case as == asOutput && t.Output.Size <= content.SmallBytes:
+	case as == asOutput && t.Output.Size <= blobstore.SmallBytes:
 		return &t.smallOutput
-	case as != asOutput && t.Input.Size <= content.SmallBytes && bytes.Equal(sum, t.input):
+	case as != asOutput && t.Input.Size <= blobstore.SmallBytes && bytes.Equal(sum, t.input):
 		return &t.smallInput
 	}
 	return nil
@@ -177,7 +177,7 @@ func (t *taskRow) hasLost(sum jobs.Value) bool {
 	case t.output == nil && needsInput:
 		c = t.Input
 	}
-	if c.Sum != sum || c.Size == 0 || c.Size > content.SmallBytes {
+	if c.Sum != sum || c.Size == 0 || c.Size > blobstore.SmallBytes {
 		return false
 	}
 	return sha512.Sum512(t.smallBlob(sum)) != sum

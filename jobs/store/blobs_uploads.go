@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/space"
 )
 
@@ -42,7 +42,7 @@ type clientUploads struct {
 
 // pendingUpload is an uploaded blob that is kept for a while, so that the client can refer to it in new jobs.
 type pendingUpload struct {
-	held       *content.Held
+	held       *blobstore.Held
 	until      time.Time
 	referenced bool // a job of the same client references the blob
 }
@@ -60,7 +60,7 @@ type uploadRefChange struct {
 
 // keep stores a hold (a pin against deletion) until the given time. The caller must release toRelease unless it is nil.
 // toRelease is the parameter "held" if the blob was already kept, or else the hold of an upload evicted to make room.
-func (u *uploads) keep(owner string, held *content.Held, referenced bool, until time.Time) (toRelease *content.Held) {
+func (u *uploads) keep(owner string, held *blobstore.Held, referenced bool, until time.Time) (toRelease *blobstore.Held) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	c := u.of[owner]
@@ -132,7 +132,7 @@ func (u *uploads) setReferenced(owner string, sum jobs.Value, referenced bool) b
 	return k != nil && c.setReferenced(k, referenced)
 }
 
-func (u *uploads) get(owner string, sum jobs.Value) (*content.Held, bool) {
+func (u *uploads) get(owner string, sum jobs.Value) (*blobstore.Held, bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	_, k := u.find(owner, sum)
@@ -171,7 +171,7 @@ func (u *uploads) drop(owner string, sum jobs.Value) {
 }
 
 // forget removes a hold from the client's pending uploads, but does not call Release.
-func (u *uploads) forget(owner string, held *content.Held) {
+func (u *uploads) forget(owner string, held *blobstore.Held) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if c, k := u.find(owner, held.Sum); k != nil && k.held == held {
@@ -182,7 +182,7 @@ func (u *uploads) forget(owner string, held *content.Held) {
 // ExpireUploads releases the uploads that are older than UploadTTL.
 func (s *Blobs) ExpireUploads() {
 	now := s.opt.Now()
-	var toRelease []*content.Held
+	var toRelease []*blobstore.Held
 
 	s.uploads.mu.Lock()
 	for owner, c := range s.uploads.of {
@@ -214,7 +214,7 @@ func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 	}
 
 	var refused error
-	var toRelease []*content.Held // to release after the transaction
+	var toRelease []*blobstore.Held // to release after the transaction
 	err = s.write(ctx, 1, func(w *writer) error {
 		s.uploads.forget(owner, ownHold) // the transaction may be a retry
 		refused = w.refs.checkQuota(owner, space.PurposeOf(ctx), u)
@@ -244,12 +244,12 @@ func (s *Blobs) KeepUpload(ctx context.Context, owner string, u *Upload) error {
 }
 
 // duplicateHold returns a hold that may last long. So it moves a medium blob from memory to a file.
-func (s *Blobs) duplicateHold(ctx context.Context, h *content.Held) (*content.Held, error) {
-	if len(h.Small) > content.SmallBytes {
+func (s *Blobs) duplicateHold(ctx context.Context, h *blobstore.Held) (*blobstore.Held, error) {
+	if len(h.Small) > blobstore.SmallBytes {
 		return s.files.Receive(ctx, bytes.NewReader(h.Small), h.Size)
 	}
 	if h.Small != nil {
-		return &content.Held{Sum: h.Sum, Size: h.Size, Small: h.Small}, nil
+		return &blobstore.Held{Sum: h.Sum, Size: h.Size, Small: h.Small}, nil
 	}
 	if own, ok := s.files.Hold(h.Sum); ok {
 		return own, nil
@@ -264,7 +264,7 @@ func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		return nil, err
 	}
 	if sum == jobs.EmptyContent.Sum {
-		return &Upload{&content.Held{Sum: sum, Small: []byte{}}}, nil
+		return &Upload{&blobstore.Held{Sum: sum, Small: []byte{}}}, nil
 	}
 
 	if held, ok := s.uploads.get(owner, sum); ok {
@@ -294,7 +294,7 @@ func (s *Blobs) HoldContent(ctx context.Context, owner string, sum jobs.Value) (
 		return nil, s.readError("read a blob", err)
 	}
 
-	held, err := s.duplicateHold(ctx, &content.Held{Sum: sum, Size: int64(len(b)), Small: b})
+	held, err := s.duplicateHold(ctx, &blobstore.Held{Sum: sum, Size: int64(len(b)), Small: b})
 	if err != nil {
 		return nil, err
 	}

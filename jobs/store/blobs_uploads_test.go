@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -62,7 +62,7 @@ func (k *taskStore) submitOf(owner string, id byte, files ...[]byte) (jobs.Job, 
 	return out[0].Job, nil
 }
 
-var sizes = []int{1, content.SmallBytes, content.SmallBytes + 1, 100_000}
+var sizes = []int{1, blobstore.SmallBytes, blobstore.SmallBytes + 1, 100_000}
 
 // A blob is available to its uploader for an hour, and to the owner of a job that references it.
 func TestHoldContent_onlyForUploaderOrReferencingOwner(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // A client's usage includes the small blobs in the rows of its jobs. Summing them reads every job, so a start

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/blobstore"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -86,13 +86,13 @@ func (s *Blobs) CheckBlobs(ctx context.Context) error {
 // after the given hash and wraps around; next is where to continue.
 func (s *Blobs) VerifyBlobs(ctx context.Context, after jobs.Value, limit int64) (next jobs.Value, err error) {
 	next = after
-	rowsErr := s.verifySmallBlobs(ctx, limit/content.SmallBytes)
+	rowsErr := s.verifySmallBlobs(ctx, limit/blobstore.SmallBytes)
 	hasWrapped := false
 	verify := func(b referencedBlob) error {
 		if limit <= 0 || hasWrapped && b.Sum.String() > after.String() {
 			return sqlrows.ErrStop
 		}
-		next, limit = b.Sum, limit-max(b.Size, content.SmallBytes)
+		next, limit = b.Sum, limit-max(b.Size, blobstore.SmallBytes)
 		err := s.verifyBlob(ctx, b.Content)
 		_ = ctxtime.Sleep(ctx, time.Duration(float64(b.Size)/verifyRate*float64(time.Second)))
 		return err
@@ -112,7 +112,7 @@ func (s *Blobs) eachBlob(ctx context.Context, after jobs.Value, f func(reference
 			err = r.Scan(&sum, &b.Size, &b.isInline)
 			copy(b.Sum[:], sum)
 			return b, err
-		}, after[:], blobPage, content.MediumBytes)
+		}, after[:], blobPage, blobstore.MediumBytes)
 		if err != nil {
 			return s.readError("list blobs", err)
 		}
@@ -136,11 +136,11 @@ func (s *Blobs) eachBlob(ctx context.Context, after jobs.Value, f func(reference
 // verifyBlob compares a blob with its hash, and handles its loss.
 func (s *Blobs) verifyBlob(ctx context.Context, c jobs.Content) error {
 	_, err := s.readInline(ctx, new(taskRow), c)
-	if err == fs.ErrNotExist && c.Size > content.SmallBytes {
+	if err == fs.ErrNotExist && c.Size > blobstore.SmallBytes {
 		err = s.files.Verify(ctx, c.Sum)
 	}
-	if errors.Is(err, content.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
-		return s.handleLostBlob(ctx, c.Sum, 0, errors.Is(err, content.ErrDamaged))
+	if errors.Is(err, blobstore.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
+		return s.handleLostBlob(ctx, c.Sum, 0, errors.Is(err, blobstore.ErrDamaged))
 	}
 	return err
 }

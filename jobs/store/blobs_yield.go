@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/space"
 	"workmanager/jobs/store/internal/sqlrows"
 )
@@ -100,7 +100,7 @@ func (s *Blobs) outputBudgets(u Usage) (budgets []outputBudget) {
 }
 
 func (k keptRow) fileBytes() int64 {
-	if k.outputBytes <= content.SmallBytes {
+	if k.outputBytes <= blobstore.SmallBytes {
 		return 0
 	}
 	return k.outputBytes

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
-	"workmanager/jobs/disk"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/lib/disk"
 	"workmanager/jobs/store/internal/datadir"
 )
 
@@ -53,8 +53,8 @@ func newYieldStore(t *testing.T) *yieldStore {
 
 // ignoreWAL is for a fake disk of which the WAL takes nothing. The store must have no files yet.
 func (s *quotaStore) ignoreWAL() {
-	opt := content.Options{Named: s.Blobs.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log, StatDisk: s.opt.StatDisk}
-	s.Blobs.files = jobstest.Must(content.Open(filepath.Join(s.dir, datadir.Blobs), opt))
+	opt := blobstore.Options{Named: s.Blobs.isReferenced, MaxBytes: s.opt.Limits.ContentBytes, Log: s.opt.Log, StatDisk: s.opt.StatDisk}
+	s.Blobs.files = jobstest.Must(blobstore.Open(filepath.Join(s.dir, datadir.Blobs), opt))
 }
 
 // run completes n jobs with distinct outputs.

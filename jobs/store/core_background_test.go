@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/lib/disk"
 	"workmanager/jobs/store/internal/datadir"
 )
 

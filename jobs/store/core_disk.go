@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/disk"
+	"workmanager/jobs/lib/disk"
 	"workmanager/jobs/space"
 	"workmanager/jobs/store/internal/datadir"
 )

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"workmanager/jobs/disk"
+	"workmanager/jobs/lib/disk"
 	"workmanager/jobs/store/internal/datadir"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	diskspace "workmanager/jobs/disk"
 	"workmanager/jobs/jobstest/tier"
+	diskspace "workmanager/jobs/lib/disk"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
 	"workmanager/jobs/store/internal/storetest"

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/lib/disk"
 	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/datadir"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/disk"
+	"workmanager/jobs/lib/disk"
 )
 
 const (

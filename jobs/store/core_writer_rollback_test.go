@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store/dbtest"
@@ -18,7 +18,7 @@ import (
 
 // order returns a program job with a small or a large input, which it uploads to f.
 func (w *writes) order(f *cacheFixture) jobs.Order {
-	input := strings.Repeat(fmt.Sprint(w.IntN(9)), 1+w.IntN(2)*content.SmallBytes)
+	input := strings.Repeat(fmt.Sprint(w.IntN(9)), 1+w.IntN(2)*blobstore.SmallBytes)
 	u, err := f.Blobs.Upload(f.t.Context(), strings.NewReader(input), 1<<20)
 	jobstest.Check(f.t, err)
 	f.t.Cleanup(u.Release)

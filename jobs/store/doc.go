@@ -29,7 +29,7 @@
 //     job once and retention deletes one row.
 //
 // The leases of program jobs are stored here; hash jobs keep theirs in memory, in
-// package lease. The store does not depend on HTTP.
+// package hashlease. The store does not depend on HTTP.
 //
 // # Files
 //

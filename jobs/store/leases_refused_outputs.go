@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 )
 
 const (
@@ -82,7 +82,7 @@ func (s *Leases) RecordRefusal(ctx context.Context, ticket string, size int64, r
 }
 
 func (s *Leases) hasRoom(size int64) bool {
-	if size > 0 && size <= content.SmallBytes {
+	if size > 0 && size <= blobstore.SmallBytes {
 		return s.Disk().NoOutputs == nil
 	}
 	room, err := s.blobs.Room()

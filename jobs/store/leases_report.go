@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 )
 
 // LeaseJob leases a particular job to a worker. The ticket (the lease's signed token) is "" if the job
@@ -315,7 +315,7 @@ func (s *Leases) DropOutputs(ctx context.Context, ids []jobs.ID) (n int, err err
 
 	for some := range slices.Chunk(ids, dropBatchSize) {
 		// Hold the files across the commit, so that the writer does not wait for the unlinks.
-		var held []*content.Held
+		var held []*blobstore.Held
 		dropped := 0
 		err := s.write(ctx, len(some), func(w *writer) error {
 			dropped = 0

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 )
 
 // This file fetches and serves blobs. A version of a job from the peer is parked until all its blobs are on this
@@ -74,14 +74,14 @@ func (s *Blobs) Room() (int64, error) {
 }
 
 // Files returns the directory of the large blobs.
-func (s *Blobs) Files() *content.Files { return s.files }
+func (s *Blobs) Files() *blobstore.Files { return s.files }
 
 // FileBytes returns the size of the blobs that count against Room.
 func (s *Blobs) FileBytes() int64 { return s.files.Bytes() }
 
 // TakesRoom reports whether storing a blob would reduce Room: the blob is not small, and nothing refers to it yet.
 func (s *Blobs) TakesRoom(c jobs.Content) (bool, error) {
-	if c.Size <= content.SmallBytes {
+	if c.Size <= blobstore.SmallBytes {
 		return false, nil
 	}
 	named, err := s.isReferenced(c.Sum)
@@ -107,7 +107,7 @@ func (s *Replica) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, er
 
 // Got stores the peer's response to a blob request, and returns the rows that changed as a result.
 func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
-	var held *content.Held
+	var held *blobstore.Held
 	if o.Body != nil {
 		defer o.Body.Close()                  //nolint:errcheck // read-only
 		if !s.parked.isReferenced(want.Sum) { // no longer needed
@@ -119,7 +119,7 @@ func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (change
 		}
 		defer held.Release()
 		if held.Sum != want.Sum {
-			return nil, fmt.Errorf("copy a blob from the peer: %w", content.ErrDamaged)
+			return nil, fmt.Errorf("copy a blob from the peer: %w", blobstore.ErrDamaged)
 		}
 	}
 
@@ -145,7 +145,7 @@ func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (change
 }
 
 // blobArrived schedules a recheck of the parked versions waiting for a blob.
-func (w *parkedWriter) blobArrived(h *content.Held) error {
+func (w *parkedWriter) blobArrived(h *blobstore.Held) error {
 	if w.committed.isReferenced(h.Sum) && h.Small != nil {
 		if err := w.refs.saveInline(h.Sum, h.Small); err != nil {
 			return err

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 )
 
 // The row of a program job is replicated together with a jobs.Brief, which holds the job's action and attempts,
@@ -18,7 +18,7 @@ import (
 const briefSQL = `SELECT a.action, iif(t.phase = 1 /* leased */, NULL, a.stderr), ` + taskColumns + ` FROM tasks AS t LEFT JOIN actions AS a ON a.n = t.n WHERE t.n = ?`
 
 // maxSmallBytes bounds the small blobs sent with one row. The peer fetches the rest.
-const maxSmallBytes = 8 * content.SmallBytes
+const maxSmallBytes = 8 * blobstore.SmallBytes
 
 // addBrief attaches the brief and the small blobs to r, whose row number is n. Hash jobs have neither.
 func (s *core) addBrief(r *jobs.Row, n int64, query func(string, ...any) scanner) error {
@@ -53,7 +53,7 @@ func setBrief(r *jobs.Row, t *taskRow, stderr []byte, now time.Time, query func(
 
 	left := int64(maxSmallBytes)
 	for _, c := range r.Contents() {
-		if err != nil || c.Size > min(content.SmallBytes, left) {
+		if err != nil || c.Size > min(blobstore.SmallBytes, left) {
 			continue
 		}
 
@@ -101,7 +101,7 @@ func (w *taskWriter) withBrief(r *row) (jobs.Row, error) {
 func (w *taskWriter) attachBriefToLastChange(r *row, input jobs.Upload) (err error) {
 	change := &w.rows.changed[len(w.rows.changed)-1]
 	change.Row, err = w.withBrief(r)
-	if b := smallBytes(input); len(b) > content.SmallBytes && change.Brief != nil { // as carryInput, without a query
+	if b := smallBytes(input); len(b) > blobstore.SmallBytes && change.Brief != nil { // as carryInput, without a query
 		change.Small = append(change.Small, b)
 	}
 	return err

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 )
 
 // A medium input that the database stores is replicated inside the first versions of its job's row. A peer that misses
@@ -26,7 +26,7 @@ func carryInput(r *jobs.Row, query func(string, ...any) scanner) error {
 
 // addMediumInput adds the input of an open job to its row, if it is medium and in the database.
 func addMediumInput(r *jobs.Row, query func(string, ...any) scanner) error {
-	if r.Job.Ended() || !content.IsMedium(r.Brief.Input) {
+	if r.Job.Ended() || !blobstore.IsMedium(r.Brief.Input) {
 		return nil
 	}
 

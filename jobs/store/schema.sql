@@ -11,7 +11,7 @@
 --            hash job                                program job
 --   state    jobs.rank; its progress is in           jobs.rank; tasks.phase says whether an open job
 --            jobs.ck_done and jobs.ck_value          is ready, leased or waiting
---   lease    only in memory (`lease.Table`), at      tasks.phase = 1; tasks.due is the deadline,
+--   lease    only in memory (`hashlease.Table`), at  tasks.phase = 1; tasks.due is the deadline,
 --            the node jobs.home                      tasks.attempt the number, and tasks.info has the worker
 --   input    not stored; jobs.v1 is its hash         tasks.input is its hash; the bytes are in
 --                                                    tasks.small_input, contents or a file

@@ -9,7 +9,7 @@ import (
 	"fmt"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -142,13 +142,13 @@ func (c *lossFinder) checkInlineBlobs(ctx context.Context) error {
 
 		losses, err := BlobLosses(ctx, c.db, sum, lossReason(b))
 		for _, l := range losses {
-			if c.schema >= schemaSmallInRow && len(b) <= content.SmallBytes {
+			if c.schema >= schemaSmallInRow && len(b) <= blobstore.SmallBytes {
 				l.Role = RoleFile // small inputs are stored in the job's row, so the lost blob is an attached file
 			}
 			c.losses = append(c.losses, l)
 		}
 		return err
-	}, content.SmallBytes)
+	}, blobstore.SmallBytes)
 }
 
 // checkParked lists the jobs that the node has parked because its own disk lost one of their blobs. Such a row has a

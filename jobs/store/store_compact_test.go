@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	diskspace "workmanager/jobs/disk"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	diskspace "workmanager/jobs/lib/disk"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/backup"
 	"workmanager/jobs/store/internal/storetest"

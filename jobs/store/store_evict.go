@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"workmanager/jobs/durable"
+	"workmanager/jobs/lib/durable"
 	"workmanager/jobs/store/internal/datadir"
 )
 

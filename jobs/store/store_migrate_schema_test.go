@@ -71,7 +71,7 @@ func TestSchemaFile_describesEachTableAndIndex(t *testing.T) {
 
 func TestSchemaFile_citedGoNamesExist(t *testing.T) {
 	declared := map[string]bool{}
-	for prefix, dir := range map[string]string{"": ".", "jobs.": "..", "lease.": jobstest.Path("jobs/lease")} {
+	for prefix, dir := range map[string]string{"": ".", "jobs.": "..", "hashlease.": jobstest.Path("jobs/hash/hashlease")} {
 		for _, path := range jobstest.Must(filepath.Glob(filepath.Join(dir, "*.go"))) {
 			if strings.HasSuffix(path, "_test.go") {
 				continue

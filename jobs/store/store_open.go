@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/disk"
-	"workmanager/jobs/durable"
+	"workmanager/jobs/lib/disk"
+	"workmanager/jobs/lib/durable"
 	"workmanager/jobs/store/internal/datadir"
 	"workmanager/jobs/store/migrations"
 )
@@ -43,7 +43,7 @@ type Options struct {
 	Limits jobs.Limits
 	// KeepContents is how long outputs are kept, and at least the inputs of failed jobs; 0 is DefaultKeep.
 	KeepContents time.Duration
-	// KeepInputs keeps a completed job's input of up to content.SmallBytes as long as its output.
+	// KeepInputs keeps a completed job's input of up to blobstore.SmallBytes as long as its output.
 	KeepInputs bool
 	// MayReplace reports whether a unique job may replace earlier ones now. If it is nil, every unique job may.
 	// It runs inside a transaction, and must not write.

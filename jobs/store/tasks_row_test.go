@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
@@ -123,7 +123,7 @@ func (k *taskStore) files() int {
 // The sizes cover empty blobs, inline blobs and files.
 func TestTask_inputToOutputForAllBlobSizes(t *testing.T) {
 	t.Parallel()
-	for _, size := range []int{0, 1, content.SmallBytes, content.SmallBytes + 1, content.MediumBytes, 1 << 20} {
+	for _, size := range []int{0, 1, blobstore.SmallBytes, blobstore.SmallBytes + 1, blobstore.MediumBytes, 1 << 20} {
 		k := newTaskStore(t)
 		input := bytes.Repeat([]byte("x"), size)
 		j := k.submit(1, input)
@@ -156,7 +156,7 @@ func TestTask_inputToOutputForAllBlobSizes(t *testing.T) {
 			t.Errorf("a second output: %+v, %v", again, err)
 		}
 		k.submit(1, input) // a completed job must not keep the input again
-		if want := map[bool]int{true: 1}[len(output) > content.SmallBytes]; k.files() != want {
+		if want := map[bool]int{true: 1}[len(output) > blobstore.SmallBytes]; k.files() != want {
 			t.Errorf("size %d: %d files are left, want %d", size, k.files(), want)
 		}
 
@@ -411,7 +411,7 @@ func (k *taskStore) compare() {
 		if sha512.Sum512(b) != f.Sum {
 			k.t.Errorf("a blob of %d bytes does not match its hash", len(b))
 		}
-		if f.Size > content.SmallBytes {
+		if f.Size > blobstore.SmallBytes {
 			needed[f.Sum] = true
 		}
 	}
@@ -424,7 +424,7 @@ func (k *taskStore) compare() {
 		}
 		note(f, err)
 		for i, b := range k.attached[j.ID] {
-			if err != nil || len(b) <= content.SmallBytes {
+			if err != nil || len(b) <= blobstore.SmallBytes {
 				continue // attached files are dropped with the input
 			}
 			needed[sha512.Sum512(b)] = true

@@ -18,7 +18,7 @@ import (
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/cli/internal/tools"
 	"workmanager/node/internal/display"
-	"workmanager/node/run/hosts/link"
+	"workmanager/node/runner/hosts/link"
 	"workmanager/web/client"
 )
 

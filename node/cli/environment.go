@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 	"workmanager/node/cli/internal/run"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/worker"

@@ -11,7 +11,7 @@ import (
 
 	"workmanager/node/cli/internal/run"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/run/own/private"
+	"workmanager/node/runner/own/private"
 )
 
 func TestPrivateHint_repeatsTheCommandIfThereArePrivateRuns(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 
 	"workmanager/jobs/jobstest"
 	"workmanager/node/cli/internal/service"
-	"workmanager/node/internal/tools/doctor"
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
+	"workmanager/node/tools/doctor"
 	"workmanager/web/api"
 )
 

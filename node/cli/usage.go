@@ -12,9 +12,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/run/own/private"
+	"workmanager/node/runner/own/private"
 )
 
 // withUsageHint wraps an action to check the flags first, and to add "--help" as the hint of usage errors

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/hashchain"
+	"workmanager/jobs/hash/hashchain"
 	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"
 )

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	hashworker "workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 )
 
 var errIdle = errors.New("idle timeout")

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/disk"
+	"workmanager/jobs/lib/disk"
 	"workmanager/node/internal/exec/slotdir"
 	"workmanager/web/client"
 )

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	hashworker "workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/node/worker/handler"
 	"workmanager/web/api"
 	"workmanager/web/client"

@@ -16,12 +16,12 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
-	hashworker "workmanager/jobs/worker"
 	"workmanager/node"
-	"workmanager/node/fleet"
-	"workmanager/node/keys"
+	"workmanager/node/service/fleet"
+	"workmanager/node/service/keys"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )

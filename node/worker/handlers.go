@@ -15,7 +15,7 @@ import (
 	"sync"
 
 	"workmanager/jobs/command"
-	hashworker "workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/node/internal/exec"
 	"workmanager/node/worker/handler"
 	"workmanager/web/client"

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
-	hashworker "workmanager/jobs/worker"
 	"workmanager/node/worker/handler"
 	"workmanager/web/client"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs/command"
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )

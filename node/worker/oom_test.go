@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/jobs/jobstest/tier"
-	hashworker "workmanager/jobs/worker"
 	"workmanager/node/internal/exec"
 	"workmanager/node/worker/handler"
 	"workmanager/web/client"

@@ -13,7 +13,7 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs/command"
-	hashworker "workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/node/internal/exec"
 	"workmanager/web/api"
 	"workmanager/web/client"

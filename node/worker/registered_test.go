@@ -12,8 +12,8 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs/command"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/jobs/jobstest"
-	hashworker "workmanager/jobs/worker"
 	"workmanager/web/client"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	hashworker "workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/web/client"
 )
 
@@ -47,7 +47,7 @@ type rejectionWatcher struct {
 	wasAccepted bool       // a request has succeeded
 }
 
-// Lease implements worker.Source and records the outcome of the request.
+// Lease implements hashworker.Source and records the outcome of the request.
 func (r *rejectionWatcher) Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, error) {
 	leases, err := r.source.Lease(ctx, w, c)
 	r.mu.Lock()

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	hashworker "workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/web/client"
 )
 

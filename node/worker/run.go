@@ -11,11 +11,11 @@ import (
 
 	"workmanager/ec2/awscloud"
 	"workmanager/jobs"
-	hashworker "workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/web/client"
 	"workmanager/web/workloop"
 
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // Config selects the jobs of a worker and its nodes.

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"workmanager/jobs"
-	"workmanager/jobs/disk"
-	hashworker "workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
+	"workmanager/jobs/lib/disk"
 	"workmanager/node/internal/exec"
 	"workmanager/web/client"
 )

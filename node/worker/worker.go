@@ -13,8 +13,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/jobs/ctxtime"
-	hashworker "workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/node/internal/batch"
 	"workmanager/node/internal/exec"
 	"workmanager/node/internal/exec/slotdir"

@@ -19,12 +19,12 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	hashworker "workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/node"
-	"workmanager/node/fleet"
 	"workmanager/node/internal/exec"
-	"workmanager/node/keys"
-	"workmanager/node/nodetest"
+	"workmanager/node/service/fleet"
+	"workmanager/node/service/keys"
+	"workmanager/node/tests/nodetest"
 	"workmanager/web/client"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/node/internal/exec"
 	"workmanager/web/client"
 	"workmanager/web/workloop"

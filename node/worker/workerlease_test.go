@@ -20,9 +20,9 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
-	hashworker "workmanager/jobs/worker"
 	"workmanager/web/client"
 )
 

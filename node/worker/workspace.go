@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
-	"workmanager/jobs/disk"
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/ctxtime"
+	"workmanager/jobs/lib/disk"
+	"workmanager/jobs/lib/lazyregexp"
 	"workmanager/node/internal/exec"
 	"workmanager/web/client"
 )

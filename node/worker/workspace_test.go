@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/jobs/jobstest/tier"
-	hashworker "workmanager/jobs/worker"
 	"workmanager/web/client"
 )
 

@@ -31,7 +31,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lease"
+	"workmanager/jobs/hash/hashlease"
 )
 
 // Limits on the data that a node accepts from its peer. A chunk is the batch of rows in one reply, and an effect
@@ -402,7 +402,7 @@ func appendLoad(b []byte, l *Load) []byte {
 	return appendFlag(b, helloFull, l.IsFull)
 }
 
-func encodeHeads(heads *lease.Heads) (b []byte) {
+func encodeHeads(heads *hashlease.Heads) (b []byte) {
 	if heads == nil {
 		return nil
 	}
@@ -415,8 +415,8 @@ func encodeHeads(heads *lease.Heads) (b []byte) {
 	return b
 }
 
-func decodeHeads(val []byte) (*lease.Heads, error) {
-	heads, r := new(lease.Heads), bytes.NewReader(val)
+func decodeHeads(val []byte) (*hashlease.Heads, error) {
+	heads, r := new(hashlease.Heads), bytes.NewReader(val)
 	for p := range heads {
 		deadline, err1 := binary.ReadUvarint(r)
 		left, err2 := binary.ReadUvarint(r)
@@ -424,7 +424,7 @@ func decodeHeads(val []byte) (*lease.Heads, error) {
 		if err := errors.Join(err1, err2, err3); err != nil {
 			return nil, err
 		}
-		heads[p] = lease.Head{Deadline: int64(deadline), Left: left, Longest: longest}
+		heads[p] = hashlease.Head{Deadline: int64(deadline), Left: left, Longest: longest}
 	}
 	return heads, nil
 }

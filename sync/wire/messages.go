@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lease"
+	"workmanager/jobs/hash/hashlease"
 )
 
 // The peer long-polls the feed from a cursor; the head is the newest position. A peer without a valid cursor
@@ -100,7 +100,7 @@ type Load struct {
 	MinRetention time.Duration // the age from which the node lets ended jobs be deleted early; 0 for never
 	WantedFloor  time.Time     // the floor at which the node's database would fit its disk; zero if it fits
 
-	Heads *lease.Heads // the next hash jobs; nil while the node is behind
+	Heads *hashlease.Heads // the next hash jobs; nil while the node is behind
 
 	// The remaining fields are only for the status.
 	Unsaved      uint64   // iterations that were done under leases and are not in the rows yet

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lease"
+	"workmanager/jobs/hash/hashlease"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -189,8 +189,8 @@ func TestMessagesRoundTrip(t *testing.T) {
 			load.Fleet = make([]byte, (n-1)*maxFleet/2)
 			load.Unsaved, load.LongestLeft, load.JobRate = rng.Uint64(), rng.Uint64(), rng.Uint64()
 			load.IsDiskSlow, load.IsFull = true, n > 1
-			load.Heads = new(lease.Heads)
-			load.Heads[3*n] = lease.Head{Deadline: -num(), Left: rng.Uint64(), Longest: rng.Uint64()}
+			load.Heads = new(hashlease.Heads)
+			load.Heads[3*n] = hashlease.Head{Deadline: -num(), Left: rng.Uint64(), Longest: rng.Uint64()}
 			load.WorkerHashes = append(make([]uint32, maxWorkerHashes/n-1), rng.Uint32())
 		}
 		live := jobs.LSeq(num())

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/node/keys/keystest"
+	"workmanager/node/service/keys/keystest"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/web/api"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // retry is the action to take after an attempt, which is one request to one node.

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // A hung node accepts connections but does not respond, just like a busy node or a long

@@ -75,7 +75,7 @@ type timedCommands struct {
 
 // Lease leases hash jobs up to capacity. It tries each configured or discovered node once.
 // While a node cannot reach its peer, the calls go to both.
-// See worker.Source.
+// See hashworker.Source.
 func (c *Client) Lease(ctx context.Context, w jobs.Worker, capacity jobs.Capacity) ([]jobs.Lease, error) {
 	p := &c.pair
 	p.mu.Lock()
@@ -138,7 +138,7 @@ func (c *Client) otherNode(node string) string {
 }
 
 // Report sends each report to the node that granted the lease, or to the other node if
-// the first does not respond. See worker.Source.
+// the first does not respond. See hashworker.Source.
 func (c *Client) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error) {
 	verdicts := make([]jobs.Verdict, len(batch))
 	indexesByNode := map[string][]int{}
@@ -216,7 +216,7 @@ func (c *Client) setCommands(node string, o api.Orders) {
 
 // Orders returns whether a node has instructed the worker to drain, and how long the worker may
 // stay idle; 0 means forever. idle is the worker's own limit. If the nodes disagree, the
-// longer limit applies. See worker.Director.
+// longer limit applies. See hashworker.Director.
 func (c *Client) Orders(idle time.Duration) (drain bool, most time.Duration) {
 	now := time.Now()
 	p := &c.pair
@@ -244,7 +244,7 @@ func (c *Client) Orders(idle time.Duration) (drain bool, most time.Duration) {
 }
 
 // Quarantined returns why the worker is quarantined, or "" if it is not. The latest response
-// of either node decides. See worker.Suspect.
+// of either node decides. See hashworker.Suspect.
 func (c *Client) Quarantined() string {
 	p := &c.pair
 	p.mu.Lock()

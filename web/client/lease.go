@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/joberr"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/web/api"
 	"workmanager/web/wire"
 )

@@ -63,7 +63,7 @@ var nodeBinary = sync.OnceValue(func() string {
 
 	// Unlike go build, go run caches the linked binary. With these flags, the end-to-end tests share it.
 	binary := filepath.Join(tempDir, "workmanager")
-	build := exec.Command("go", "run", "-exec", "cp", "-ldflags=-X workmanager/jobs/worker.testBuild=1", "workmanager", binary)
+	build := exec.Command("go", "run", "-exec", "cp", "-ldflags=-X workmanager/jobs/hash/hashworker.testBuild=1", "workmanager", binary)
 	if out, err := build.CombinedOutput(); err != nil {
 		panic(fmt.Sprintf("%v: %v\n%s", build.Args, err, out))
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/joberr"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // maxResendDelay bounds the time between two attempts to send a refused report.

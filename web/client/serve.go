@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/web/api"
 	"workmanager/web/workloop"
 )

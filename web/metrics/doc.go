@@ -1,5 +1,5 @@
 // Package metrics presents a node to Prometheus. Most metrics are read from the api.Status that the caller
-// passes in, which package node/status fills.
+// passes in, which package node/service/status fills.
 //
 //	figures.go    the table of metrics that are read from the status; a new metric is usually a line there
 //	kinds.go      attempts, durations and the oldest ready job of each kind, which are not in the status

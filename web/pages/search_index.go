@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 var (

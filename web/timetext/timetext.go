@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 const day = 24 * time.Hour

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 // A submitted job's data is the whole body, or the field "data" of a form. This file tells the two apart,

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 )
 
 // maxOutage is how long a worker retries a report while no node is reachable.

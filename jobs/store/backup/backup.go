@@ -25,8 +25,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
-	"workmanager/jobs/durable"
+	"workmanager/jobs/blobstore"
+	"workmanager/jobs/lib/durable"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
 )
@@ -244,7 +244,7 @@ func readInfo(ctx context.Context, b *Info, db *sql.DB, check string) (err error
 	var contents, open, completed int64
 	scan("SELECT count(*) FROM sqlite_schema WHERE name = 'names'", &contents)
 	if contents > 0 { // earlier schemas have no program jobs
-		scan("SELECT count(DISTINCT sum) FROM names WHERE "+store.IsFileSQL, &contents, content.SmallBytes)
+		scan("SELECT count(DISTINCT sum) FROM names WHERE "+store.IsFileSQL, &contents, blobstore.SmallBytes)
 		scan("SELECT count(*) FROM jobs WHERE rank = 0 /* open */ AND kind IS NOT NULL", &open)
 		scan("SELECT coalesce(sum(completed), 0) FROM kinds", &completed)
 		reserved := []any{jobs.CronKind, jobs.ProgramKind, jobs.PauseKind, jobs.LimitKind}

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
@@ -301,7 +301,7 @@ func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 					case at >= start && at < start+len(b.data):
 						want = append(want, b.loss("is damaged"))
 						isInBlob = true
-					case len(b.data) > content.SmallBytes && at >= start-blobHeaderBytes && at < start:
+					case len(b.data) > blobstore.SmallBytes && at >= start-blobHeaderBytes && at < start:
 						isInBlob = true
 					}
 				}

@@ -14,7 +14,7 @@ import (
 	"sync"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/space"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
@@ -171,7 +171,7 @@ func hashOnly(_ context.Context, r io.Reader, _ jobs.Content) (jobs.Value, error
 func dirSink(dir string) (blobSink, error) {
 	// A blob counts as referenced, and so is kept, only if held.Named is called below.
 	isReferenced := func(jobs.Value) (bool, error) { return false, nil }
-	files, err := content.Open(filepath.Join(dir, datadir.Blobs), content.Options{Named: isReferenced, MaxBytes: math.MaxInt64})
+	files, err := blobstore.Open(filepath.Join(dir, datadir.Blobs), blobstore.Options{Named: isReferenced, MaxBytes: math.MaxInt64})
 	if err != nil {
 		return nil, err
 	}

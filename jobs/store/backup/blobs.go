@@ -16,7 +16,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/sqlrows"
 )
@@ -63,7 +63,7 @@ func eachBlobFile(ctx context.Context, db *sql.DB, f func(jobs.Content) error) e
 		}
 		copy(c.Sum[:], sum)
 		return f(c)
-	}, content.SmallBytes)
+	}, blobstore.SmallBytes)
 }
 
 func blobHeader(c jobs.Content) []byte {

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/backup"
@@ -129,7 +129,7 @@ func checkRestored(t *testing.T, dir string, clients, most int) (found, files in
 		if got := storetest.ReadFile(t, f, err); !bytes.Equal(got, want) {
 			t.Fatalf("job %v has a blob of %d bytes, want %d", id, len(got), len(want))
 		}
-		if len(want) > content.MediumBytes {
+		if len(want) > blobstore.MediumBytes {
 			needed[sha512.Sum512(want)] = true
 		}
 	}
@@ -158,7 +158,7 @@ func checkRestored(t *testing.T, dir string, clients, most int) (found, files in
 					t.Fatalf("the file of job %v: %v", id, err)
 				}
 				held.Release()
-				if len(came) > content.MediumBytes {
+				if len(came) > blobstore.MediumBytes {
 					needed[held.Content().Sum] = true
 				}
 			}

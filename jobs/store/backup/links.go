@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"workmanager/jobs"
-	"workmanager/jobs/content"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/store/internal/datadir"
 	"workmanager/jobs/store/internal/sqlrows"
 )
@@ -87,7 +87,7 @@ func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 					}
 				}
 				return nil
-			}, head, content.SmallBytes)
+			}, head, blobstore.SmallBytes)
 			if err != nil {
 				return err
 			}
@@ -114,7 +114,7 @@ func (l *links) linkAll(ctx context.Context, s *snapshot) error {
 				isStale = isStale || !known || was != n
 			}
 			return err
-		}, content.SmallBytes)
+		}, blobstore.SmallBytes)
 		if err != nil || !isStale {
 			return err
 		}
@@ -142,7 +142,7 @@ func (l *links) add(sum jobs.Value) (bool, error) {
 	return false, nil
 }
 
-// paths returns the paths of a blob file and of its link. See package content.
+// paths returns the paths of a blob file and of its link. See package blobstore.
 func (l *links) paths(sum jobs.Value) (file, link string) {
 	name := sum.String()
 	return filepath.Join(l.blobDir, name[:2], name), filepath.Join(l.dir.path, name)

@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"workmanager/jobs/disk"
-	"workmanager/jobs/durable"
+	"workmanager/jobs/lib/disk"
+	"workmanager/jobs/lib/durable"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
 )

@@ -15,9 +15,9 @@ import (
 	"strings"
 	"time"
 
-	"workmanager/jobs/content"
-	"workmanager/jobs/disk"
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/blobstore"
+	"workmanager/jobs/lib/disk"
+	"workmanager/jobs/lib/lazyregexp"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/datadir"
 )
@@ -289,7 +289,7 @@ func describeDatabase(ctx context.Context, db *sql.DB) (d databaseInfo, err erro
 		return d, err
 	}
 	var blobBytes int64
-	err = db.QueryRowContext(ctx, blobTotalsSQL, content.SmallBytes).Scan(&d.blobs, &blobBytes)
+	err = db.QueryRowContext(ctx, blobTotalsSQL, blobstore.SmallBytes).Scan(&d.blobs, &blobBytes)
 	d.backupBytes += blobBytes + d.blobs*int64(blobHeaderBytes)
 	return d, err
 }

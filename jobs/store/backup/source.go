@@ -10,7 +10,7 @@ import (
 	"io"
 	"os"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 	"workmanager/jobs/store"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"syscall"
 
-	"workmanager/jobs/durable"
+	"workmanager/jobs/lib/durable"
 	"workmanager/jobs/store/internal/datadir"
 )
 

@@ -11,7 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/joberr"
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 // Cause classifies a failure by whether another attempt can succeed.

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
-	"workmanager/jobs/textfile"
+	"workmanager/jobs/lib/textfile"
 )
 
 // "workmanager program add" registers a program: it uploads the program and its --with files for workers to run.

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"workmanager/jobs/disk"
-	"workmanager/jobs/durable"
+	"workmanager/jobs/lib/disk"
+	"workmanager/jobs/lib/durable"
 )
 
 // A work directory is locked while its process lives. On NFS and Lustre only the same mount of the same kernel sees

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"workmanager/jobs/command"
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 var (

@@ -13,7 +13,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/node"
-	"workmanager/node/nodetest"
+	"workmanager/node/tests/nodetest"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )

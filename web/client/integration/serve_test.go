@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/node"
-	"workmanager/node/nodetest"
+	"workmanager/node/tests/nodetest"
 	"workmanager/web/client"
 )
 

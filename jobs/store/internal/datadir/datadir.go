@@ -15,7 +15,7 @@ import (
 
 	"modernc.org/sqlite"
 
-	"workmanager/jobs/durable"
+	"workmanager/jobs/lib/durable"
 )
 
 // The names in a data directory.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/disk"
+	"workmanager/jobs/lib/disk"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
 )

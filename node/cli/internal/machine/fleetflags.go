@@ -7,7 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/fleet"
+	"workmanager/node/service/fleet"
 )
 
 const groupFleet = "FLEET"

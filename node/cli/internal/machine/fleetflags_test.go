@@ -6,7 +6,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/fleet"
+	"workmanager/node/service/fleet"
 )
 
 func TestFleetFlags_zeroDiffersFromUnset(t *testing.T) {

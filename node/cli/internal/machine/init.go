@@ -14,9 +14,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 )
 
 func TestStartLine_nodesOnOneHostGetSeparatePorts(t *testing.T) {

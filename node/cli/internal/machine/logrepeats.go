@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 const (

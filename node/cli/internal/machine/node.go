@@ -14,9 +14,9 @@ import (
 
 	"workmanager/node"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/fleet"
-	"workmanager/node/internal/tools/doctor"
-	"workmanager/node/keys"
+	"workmanager/node/service/fleet"
+	"workmanager/node/service/keys"
+	"workmanager/node/tools/doctor"
 )
 
 // defaultGossip is the default gossip address, used only if the port is free.

@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 )
 
 func TokenCommand(ui *term.Terminal) *cli.Command {

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"workmanager/jobs/disk"
+	"workmanager/jobs/lib/disk"
 )
 
 func TestPreferDiskTempDir(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"workmanager/jobs/durable"
+	"workmanager/jobs/lib/durable"
 	"workmanager/node/cli/internal/term"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/run/own/private"
+	"workmanager/node/runner/own/private"
 )
 
 const DashboardName = "dashboard"

@@ -9,10 +9,10 @@ import (
 
 	"workmanager/node"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/run"
-	"workmanager/node/run/hosts"
-	"workmanager/node/run/hosts/link"
-	"workmanager/node/run/pool"
+	"workmanager/node/runner"
+	"workmanager/node/runner/hosts"
+	"workmanager/node/runner/hosts/link"
+	"workmanager/node/runner/pool"
 )
 
 // maxAllocations bounds --slurm.
@@ -22,7 +22,7 @@ func hasHosts(c *cli.Context) bool { return c.IsSet("ssh") || c.IsSet("via") || 
 
 // configureHosts validates the flags about hosts and applies them to cfg. onLogin is called when a login that may
 // prompt begins or ends.
-func configureHosts(c *cli.Context, cfg *run.Config, onLogin func(bool)) error {
+func configureHosts(c *cli.Context, cfg *runner.Config, onLogin func(bool)) error {
 	cfg.Return = c.Generic("return").(*term.FileNames).List
 	cfg.HostDir = c.String("work-dir")
 

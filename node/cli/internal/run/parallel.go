@@ -12,17 +12,17 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
-	"workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/node"
 	"workmanager/node/cli/internal/run/progress"
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
-	"workmanager/node/run"
-	"workmanager/node/run/own/legacy"
-	"workmanager/node/run/own/private"
-	"workmanager/node/run/parallel"
+	"workmanager/node/runner"
+	"workmanager/node/runner/own/legacy"
+	"workmanager/node/runner/own/private"
+	"workmanager/node/runner/parallel"
 	"workmanager/web/client"
 )
 
@@ -109,7 +109,7 @@ func runParallel(c *cli.Context, ui *term.Terminal, hangup *term.Hangup, opts *p
 		if err != nil {
 			return 0, err
 		}
-		cfg := parallel.Config{Stdin: ui.Stdin, Stdout: ui.Stdout, Stderr: ui.Stderr, CPUs: worker.CPUs()}
+		cfg := parallel.Config{Stdin: ui.Stdin, Stdout: ui.Stdout, Stderr: ui.Stderr, CPUs: hashworker.CPUs()}
 		return parallel.Semaphore(c.Context, opts, cfg, state, append([]string{ParallelName}, c.Args().Slice()...))
 	}
 
@@ -121,7 +121,7 @@ func runParallel(c *cli.Context, ui *term.Terminal, hangup *term.Hangup, opts *p
 	if opts.ReadsStdin() && screen.IsTerminal(ui.Stdin) {
 		view.Notice("reading the input from the terminal; end it with Ctrl-D, or give the values after :::")
 	}
-	inv, err := parallel.New(c.Context, opts, parallel.Config{Stdin: ui.Stdin, Stdout: stdout, Stderr: stderr, CPUs: worker.CPUs()})
+	inv, err := parallel.New(c.Context, opts, parallel.Config{Stdin: ui.Stdin, Stdout: stdout, Stderr: stderr, CPUs: hashworker.CPUs()})
 	if err != nil {
 		return 0, err
 	}
@@ -129,12 +129,12 @@ func runParallel(c *cli.Context, ui *term.Terminal, hangup *term.Hangup, opts *p
 		return inv.DryRun(c.Context)
 	}
 
-	cfg := run.Config{Executor: new(exec.Executor), Observer: view, Worker: jobs.RunWorkerPrefix + term.WorkerName(term.Hostname())}
+	cfg := runner.Config{Executor: new(exec.Executor), Observer: view, Worker: jobs.RunWorkerPrefix + term.WorkerName(term.Hostname())}
 	defer cfg.Executor.Close()
 	if cfg.State, err = parallelStateDir(); err != nil {
 		return 0, err
 	}
-	cfg.Conditions = opts.Conditions(worker.CPUs())
+	cfg.Conditions = opts.Conditions(hashworker.CPUs())
 	cfg.Drain = drainOnHangup(hangup, view)
 	cfg.Executor.ExtraFiles = command.InheritedFiles()
 	cfg.Executor.Prepare()
@@ -148,7 +148,7 @@ func runParallel(c *cli.Context, ui *term.Terminal, hangup *term.Hangup, opts *p
 	code, sum, err := inv.Run(c.Context, cfg)
 	if c.Context.Err() != nil && len(sum.CutOff) > 0 { // the inputs whose programs were stopped
 		slices.Sort(sum.CutOff)
-		view.Notice(run.CutOffText(sum.CutOff))
+		view.Notice(runner.CutOffText(sum.CutOff))
 	}
 	view.Notice(inv.SkippedNotice(sum))
 	return code, err
@@ -167,7 +167,7 @@ func parallelInfo(c *cli.Context, ui *term.Terminal, opts *parallel.Options) (co
 			code = parallel.ExitError
 		}
 	case "cpus":
-		_, err = fmt.Fprintln(ui.Stdout, worker.CPUs())
+		_, err = fmt.Fprintln(ui.Stdout, hashworker.CPUs())
 	}
 	return code, err
 }

@@ -13,8 +13,8 @@ import (
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
-	"workmanager/node/run/journal"
-	"workmanager/node/run/own/private"
+	"workmanager/node/runner/journal"
+	"workmanager/node/runner/own/private"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )

@@ -15,9 +15,9 @@ import (
 	"workmanager/node/cli/internal/run/progress"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
-	"workmanager/node/run"
-	"workmanager/node/run/own/index"
-	"workmanager/node/run/template"
+	"workmanager/node/runner"
+	"workmanager/node/runner/own/index"
+	"workmanager/node/runner/template"
 	"workmanager/web"
 	"workmanager/web/api"
 	"workmanager/web/client"
@@ -30,7 +30,7 @@ const timelineTimeout = time.Minute
 // runReport collects and writes the page of "run --report".
 type runReport struct {
 	file   *reportFile
-	cfg    *run.Config
+	cfg    *runner.Config
 	client *client.Client // nil in a local run
 	began  time.Time
 
@@ -40,7 +40,7 @@ type runReport struct {
 }
 
 // newRunReport checks --report. The result is nil without the flag.
-func newRunReport(c *cli.Context, cfg *run.Config) (*runReport, error) {
+func newRunReport(c *cli.Context, cfg *runner.Config) (*runReport, error) {
 	switch {
 	case !c.IsSet("report"):
 		return nil, nil
@@ -64,7 +64,7 @@ func (r *runReport) attach(ctx context.Context, cl *client.Client) error {
 			return err
 		}
 	}
-	r.cfg.BeforeCleanup = func(sum run.Summary) {
+	r.cfg.BeforeCleanup = func(sum runner.Summary) {
 		notice := time.AfterFunc(time.Second, func() { r.cfg.Observer.Notice("reading the timeline for --report") })
 		defer notice.Stop()
 		r.timeline, r.fetchErr = r.fetchTimeline(ctx, sum.Run)
@@ -87,7 +87,7 @@ func (r *runReport) fetchTimeline(ctx context.Context, tag string) (api.Timeline
 
 // write writes the report of a run that has ended with runErr. It does nothing if r is nil, or if the run was
 // refused before its first job.
-func (r *runReport) write(view *progress.Run, sum run.Summary, runErr error) error {
+func (r *runReport) write(view *progress.Run, sum runner.Summary, runErr error) error {
 	if r == nil || !r.isFetched {
 		return nil
 	}
@@ -106,7 +106,7 @@ func (r *runReport) write(view *progress.Run, sum run.Summary, runErr error) err
 }
 
 // page returns the content of the report. failures are the jobs that the run itself counts as failed.
-func (r *runReport) page(sum run.Summary, failures []api.TimelineBar, dashboard string, runErr error) *pages.Report {
+func (r *runReport) page(sum runner.Summary, failures []api.TimelineBar, dashboard string, runErr error) *pages.Report {
 	t := r.timeline
 	for _, list := range []*[]api.TimelineBar{&t.Bars, &t.Slowest, &t.Failures} {
 		*list = append([]api.TimelineBar{}, *list...) // the page needs [] in JSON, not null
@@ -158,7 +158,7 @@ func (r *runReport) page(sum run.Summary, failures []api.TimelineBar, dashboard 
 	return page
 }
 
-func describeTotals(sum run.Summary) string {
+func describeTotals(sum runner.Summary) string {
 	text := jobs.Commas(int64(sum.Done)) + " done"
 	if sum.Before > 0 {
 		text += fmt.Sprintf(" (%s by an earlier invocation)", jobs.Commas(int64(sum.Before)))

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"workmanager/jobs/durable"
+	"workmanager/jobs/lib/durable"
 	"workmanager/web/pages"
 )
 

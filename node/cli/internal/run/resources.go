@@ -7,11 +7,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/exec"
 	"workmanager/node/internal/exec/gpu"
-	"workmanager/node/run"
+	"workmanager/node/runner"
 )
 
 // This file computes the number of slots from the cores, memory and GPUs that each program needs.
@@ -30,7 +30,7 @@ func localSlots(c *cli.Context) (int, error) {
 	case c.IsSet("jobs") || c.Bool("elsewhere") || c.Bool("detach"):
 		return max(n, 1), nil
 	}
-	n, err := fitSlots("this machine", cores, c.Generic("memory").(*term.Size).Bytes, worker.CPUs(), exec.MachineMemory())
+	n, err := fitSlots("this machine", cores, c.Generic("memory").(*term.Size).Bytes, hashworker.CPUs(), exec.MachineMemory())
 	if err != nil {
 		return 0, term.Usagef("%v; see --elsewhere", err)
 	}
@@ -51,7 +51,7 @@ func fitSlots(machine string, cores int, memoryPerJob int64, cpus int, memory in
 }
 
 // assignGPUs divides this machine's GPUs among its slots, and drops the slots that get none.
-func assignGPUs(c *cli.Context, ui *term.Terminal, cfg *run.Config) error {
+func assignGPUs(c *cli.Context, ui *term.Terminal, cfg *runner.Config) error {
 	perJob := c.Int("gpus")
 	switch {
 	case perJob < 0:
@@ -80,12 +80,12 @@ func assignGPUs(c *cli.Context, ui *term.Terminal, cfg *run.Config) error {
 }
 
 // startConditions parses --load and --memfree.
-func startConditions(c *cli.Context) (conditions run.Conditions, err error) {
+func startConditions(c *cli.Context) (conditions runner.Conditions, err error) {
 	conditions.MinFree = c.Generic("memfree").(*term.Size).Bytes
 	if !c.IsSet("load") {
 		return conditions, nil
 	}
-	if conditions.MaxLoad, err = run.ParseLoad(c.String("load"), worker.CPUs()); err != nil {
+	if conditions.MaxLoad, err = runner.ParseLoad(c.String("load"), hashworker.CPUs()); err != nil {
 		return conditions, term.Usagef("invalid --load %q: %v", c.String("load"), err)
 	}
 	return conditions, nil

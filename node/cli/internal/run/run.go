@@ -21,14 +21,14 @@ import (
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
-	"workmanager/node/run"
-	"workmanager/node/run/hosts"
-	"workmanager/node/run/input"
-	"workmanager/node/run/joblog"
-	"workmanager/node/run/own/legacy"
-	"workmanager/node/run/own/private"
-	"workmanager/node/run/shared"
-	"workmanager/node/run/template"
+	"workmanager/node/runner"
+	"workmanager/node/runner/hosts"
+	"workmanager/node/runner/input"
+	"workmanager/node/runner/joblog"
+	"workmanager/node/runner/own/legacy"
+	"workmanager/node/runner/own/private"
+	"workmanager/node/runner/shared"
+	"workmanager/node/runner/template"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -49,7 +49,7 @@ func Command(ui *term.Terminal) *cli.Command {
 		Description: "Runs the command once for each file or line, which is its stdin, and prints the outputs in\n" +
 			"the order of the inputs. With a placeholder in the command, the program gets the name\n" +
 			"instead: {} the input, {.} without its extension, {/} without its directory, {//} its\n" +
-			"directory, {/.} without both, {#} its number. $" + run.SlotVariable + " is its slot, from 1.\n\n" +
+			"directory, {/.} without both, {#} its number. $" + runner.SlotVariable + " is its slot, from 1.\n\n" +
 			"  workmanager run *.log --out '{}.gz' -- gzip -9\n" +
 			"  workmanager run *.wav -- ffmpeg -y -i {} {.}.mp3\n" +
 			"  seq 1000 | workmanager run --lines -- ./simulate.py --seed {}\n" +
@@ -91,7 +91,7 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 	if c.Bool("dry-run") {
 		view = runScreen(c, ui, nil, &cfg)
 		defer view.Stop() //nolint:errcheck // a dry run prints no names
-		return run.DryRun(c.Context, cfg, ui.Stdout)
+		return runner.DryRun(c.Context, cfg, ui.Stdout)
 	}
 	if cfg.State, err = makeStateDir(); err != nil {
 		return err
@@ -108,7 +108,7 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 	if c.Bool("explain") {
 		view = runScreen(c, ui, nil, &cfg)
 		defer view.Stop() //nolint:errcheck // no names are printed
-		return run.Explain(c.Context, cfg, ui.Stdout)
+		return runner.Explain(c.Context, cfg, ui.Stdout)
 	}
 
 	ui.UncheckStdout() // the runner is faster if it sees a regular file
@@ -140,7 +140,7 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 	}
 	view = runScreen(c, ui, cl, &cfg)
 	prepareRun(c.Context, &control, &cfg, view.SetSuspended)
-	sum, err := run.Run(c.Context, cfg)
+	sum, err := runner.Run(c.Context, cfg)
 	if sum.IsHalted {
 		view.Notice("--halt " + c.String("halt") + " ended the run; the remaining jobs did not run")
 	}
@@ -149,7 +149,7 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 		stopErr = errors.New("interrupted; the same command resumes the run")
 	}
 	err = endRun(c, ui, view, sum, err)
-	if f, ok := errors.AsType[*term.Failure](err); ok && f.Exit == term.ExitJobFailed && sum.IsHalted && cfg.Halt.On == run.OnSuccess {
+	if f, ok := errors.AsType[*term.Failure](err); ok && f.Exit == term.ExitJobFailed && sum.IsHalted && cfg.Halt.On == runner.OnSuccess {
 		err = nil // --halt stopped the run on success, so failed jobs are not an error
 	}
 	if reportErr := report.write(view, sum, stopErr); err == nil {
@@ -161,7 +161,7 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 }
 
 // configureNode fetches the node's limits, and decides whether this machine, workers or both execute the jobs.
-func configureNode(c *cli.Context, cl *client.Client, cfg *run.Config) error {
+func configureNode(c *cli.Context, cl *client.Client, cfg *runner.Config) error {
 	// A node without tokens has no workers that run programs.
 	needsThisMachine := cfg.ControlsStarts() || cfg.Hosts != nil || len(cfg.Return) > 0 || len(cfg.GPUs) > 0
 	mayUseWorkers := cl.Token != "" && !needsThisMachine
@@ -206,7 +206,7 @@ func makeStateDir() (string, error) {
 const HistoryVariable = "WORKMANAGER_HISTORY"
 
 // SlotVariable is the environment variable that gives a job's program its slot number.
-const SlotVariable = run.SlotVariable
+const SlotVariable = runner.SlotVariable
 
 func dropsHistory() bool {
 	keeps, err := strconv.ParseBool(os.Getenv(HistoryVariable))
@@ -214,7 +214,7 @@ func dropsHistory() bool {
 }
 
 // prepareRun tunes the runtime for many short programs, and passes Ctrl-Z on to them.
-func prepareRun(ctx context.Context, control *jobControl, cfg *run.Config, setSuspended func(bool)) {
+func prepareRun(ctx context.Context, control *jobControl, cfg *runner.Config, setSuspended func(bool)) {
 	executor := cfg.Executor
 	group, _ := cfg.Hosts.(*hosts.Group) // nil without hosts
 
@@ -251,9 +251,9 @@ func nodeAliases(nodes, peer string) []string {
 }
 
 // runConfig validates the flags and arguments of run. onPrompt is called before and after ssh may prompt.
-func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool)) (run.Config, error) {
+func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool)) (runner.Config, error) {
 	files, command := splitRun(c.Args().Slice())
-	cfg := run.Config{
+	cfg := runner.Config{
 		Command: command, Placeholder: c.String("placeholder"), Kind: c.String("kind"), Label: c.String("label"), Key: c.String("key"), Fresh: c.Bool("fresh"),
 		Resume: c.Bool("resume"), Update: c.Bool("update"), Needs: c.Generic("needs").(*term.FileNames).List,
 		Out: c.String("out"), Stdout: ui.Stdout, MaxOutput: c.Generic("max-output").(*term.Size).Bytes,
@@ -276,7 +276,7 @@ func runConfig(c *cli.Context, ui *term.Terminal, onPrompt func(mayPrompt bool))
 	}
 
 	var err error
-	if cfg.Halt, err = run.ParseHalt(cmp.Or(c.String("halt"), "never")); err != nil {
+	if cfg.Halt, err = runner.ParseHalt(cmp.Or(c.String("halt"), "never")); err != nil {
 		return cfg, term.Usagef("%v", err)
 	}
 	if cfg.Conditions, err = startConditions(c); err != nil {
@@ -359,7 +359,7 @@ func runInputs(c *cli.Context, ui *term.Terminal, args []string) (_ input.Source
 }
 
 // readTable sets the inputs and the columns of a run with --csv or --colsep.
-func readTable(c *cli.Context, ui *term.Terminal, paths []string, cfg *run.Config) (err error) {
+func readTable(c *cli.Context, ui *term.Terminal, paths []string, cfg *runner.Config) (err error) {
 	// GNU parallel's form is "--header :". Drop that ":" from the paths, unless a file has this name.
 	if _, statErr := os.Lstat(":"); c.Bool("header") && statErr != nil {
 		paths = slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return path == ":" })
@@ -403,7 +403,7 @@ func splitRun(args []string) (files, command []string) {
 
 // isRegisteredProgram reports whether a run's command names a program stored at the nodes by "program
 // add". Such jobs run only on workers, even if a local program has the same name.
-func isRegisteredProgram(c *cli.Context, cl *client.Client, cfg *run.Config) (bool, error) {
+func isRegisteredProgram(c *cli.Context, cl *client.Client, cfg *runner.Config) (bool, error) {
 	kind := cfg.Kind
 	if len(cfg.Command) > 0 {
 		kind = cmp.Or(kind, cfg.Command[0])

@@ -15,11 +15,11 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
-	"workmanager/node/run/journal"
-	"workmanager/node/run/own/legacy"
-	"workmanager/node/run/own/private"
-	"workmanager/node/run/shared"
-	"workmanager/node/run/template"
+	"workmanager/node/runner/journal"
+	"workmanager/node/runner/own/legacy"
+	"workmanager/node/runner/own/private"
+	"workmanager/node/runner/shared"
+	"workmanager/node/runner/template"
 	"workmanager/web/client"
 )
 

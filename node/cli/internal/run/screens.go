@@ -13,13 +13,13 @@ import (
 	"workmanager/node/cli/internal/run/progress"
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/run"
-	"workmanager/node/run/input"
+	"workmanager/node/runner"
+	"workmanager/node/runner/input"
 	"workmanager/web/client"
 )
 
 // runScreen starts the progress screen of a run and makes it the observer of cfg.
-func runScreen(c *cli.Context, ui *term.Terminal, cl *client.Client, cfg *run.Config) *progress.Run {
+func runScreen(c *cli.Context, ui *term.Terminal, cl *client.Client, cfg *runner.Config) *progress.Run {
 	opts := progress.RunConfig{Config: ui.ScreenConfig(c), Client: cl, JSON: term.Format(c) != term.FormatTable, Quiet: c.Bool("quiet")}
 	if c.Bool("dry-run") || c.Bool("explain") {
 		opts.NoBar, opts.Interval = true, 0
@@ -35,12 +35,12 @@ func runScreen(c *cli.Context, ui *term.Terminal, cl *client.Client, cfg *run.Co
 }
 
 // endRun stops the screen, prints the summary, and returns the command's error. sum and err
-// are the results of run.Run. A failure with IsPrinted only sets the exit code.
-func endRun(c *cli.Context, ui *term.Terminal, view *progress.Run, sum run.Summary, err error) error {
+// are the results of runner.Run. A failure with IsPrinted only sets the exit code.
+func endRun(c *cli.Context, ui *term.Terminal, view *progress.Run, sum runner.Summary, err error) error {
 	printErr := view.Stop()
 	view.PrintCutOff(sum)
 
-	isText, isCancelled := term.Format(c) == term.FormatTable, errors.Is(err, run.ErrCancelled)
+	isText, isCancelled := term.Format(c) == term.FormatTable, errors.Is(err, runner.ErrCancelled)
 	switch {
 	case err != nil && c.Context.Err() != nil:
 		if isText {

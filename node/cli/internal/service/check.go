@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/internal/tools/doctor"
-	"workmanager/node/status"
+	"workmanager/node/service/status"
+	"workmanager/node/tools/doctor"
 )
 
 func checkFlags() []cli.Flag {

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"workmanager/jobs/jobstest"
-	"workmanager/node/internal/tools/doctor"
-	"workmanager/node/status"
+	"workmanager/node/service/status"
+	"workmanager/node/tools/doctor"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )

@@ -14,7 +14,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/node"
 	"workmanager/node/cli/internal/term"
 	"workmanager/web/client"
@@ -84,14 +84,14 @@ func startPrivateWorker(c *cli.Context, ui *term.Terminal, private PrivateNode) 
 	}
 	ctx, cancel := context.WithCancel(c.Context)
 	cl := term.SelectedClient(c, private)
-	cfg := worker.Config{
-		Name: "own-" + strconv.Itoa(os.Getpid()), Instance: strconv.FormatInt(time.Now().UnixNano(), 16), Version: node.Version(), Cores: worker.CPUs(),
+	cfg := hashworker.Config{
+		Name: "own-" + strconv.Itoa(os.Getpid()), Instance: strconv.FormatInt(time.Now().UnixNano(), 16), Version: node.Version(), Cores: hashworker.CPUs(),
 		HeartbeatInterval: term.WorkerHeartbeat, Nice: true, Log: slog.New(slog.DiscardHandler),
 	}
 	var computing sync.WaitGroup
 	computing.Go(func() {
 		defer cl.Close()
-		if err := worker.Run(ctx, cfg, cl); err != nil && ctx.Err() == nil {
+		if err := hashworker.Run(ctx, cfg, cl); err != nil && ctx.Err() == nil {
 			ui.Say("cannot compute hash jobs: %v", err)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/jobs/hashchain"
+	"workmanager/jobs/hash/hashchain"
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"

@@ -13,8 +13,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
-	nodefleet "workmanager/node/fleet"
 	"workmanager/node/internal/display"
+	nodefleet "workmanager/node/service/fleet"
 	"workmanager/web/api"
 )
 

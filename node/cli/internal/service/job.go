@@ -13,7 +13,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
-	"workmanager/node/queue"
+	"workmanager/node/service/hashjobs"
 	"workmanager/web/api"
 	"workmanager/web/client"
 	"workmanager/web/wire"
@@ -125,7 +125,7 @@ func cancelOrder(ctx context.Context, cl *client.Client, ids []jobs.ID) ([]int, 
 		}
 		views[i] = v
 	}
-	slices.SortStableFunc(order, func(i, k int) int { return queue.CompareForCancel(views[i], views[k]) })
+	slices.SortStableFunc(order, func(i, k int) int { return hashjobs.CompareForCancel(views[i], views[k]) })
 	return order, nil
 }
 

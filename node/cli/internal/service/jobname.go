@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lazyregexp"
-	"workmanager/jobs/textfile"
+	"workmanager/jobs/lib/lazyregexp"
+	"workmanager/jobs/lib/textfile"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"

@@ -12,7 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/keys"
+	"workmanager/node/service/keys"
 )
 
 // utf16 encodes s as PowerShell's '>' does.

@@ -11,7 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/run/template"
+	"workmanager/node/runner/template"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"

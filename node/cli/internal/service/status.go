@@ -17,7 +17,7 @@ import (
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
-	"workmanager/node/status"
+	"workmanager/node/service/status"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )

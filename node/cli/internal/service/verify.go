@@ -18,9 +18,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
-	"workmanager/jobs/hashchain"
+	"workmanager/jobs/hash/hashchain"
+	"workmanager/jobs/lib/textfile"
 	"workmanager/jobs/receipt"
-	"workmanager/jobs/textfile"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/web/client"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/ctxtime"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"

@@ -13,7 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs/textfile"
+	"workmanager/jobs/lib/textfile"
 	"workmanager/web/client"
 	"workmanager/web/workloop"
 )

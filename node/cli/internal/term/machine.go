@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 // MaxCores is the largest value of --cores and --jobs.

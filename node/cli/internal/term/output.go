@@ -9,7 +9,7 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/table"
 
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/internal/display"
 )

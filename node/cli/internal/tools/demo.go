@@ -8,7 +8,7 @@ import (
 
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
-	"workmanager/node/internal/tools/demo"
+	"workmanager/node/tools/demo"
 )
 
 func DemoCommand(ui *term.Terminal) *cli.Command {

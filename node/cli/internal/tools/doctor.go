@@ -12,7 +12,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/node"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/internal/tools/doctor"
+	"workmanager/node/tools/doctor"
 	"workmanager/web/client"
 )
 

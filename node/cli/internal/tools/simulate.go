@@ -8,9 +8,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/ec2/ec2sim"
-	"workmanager/jobs/worker"
+	"workmanager/jobs/hash/hashworker"
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/internal/tools/sim"
+	"workmanager/node/tools/sim"
 )
 
 func SimulateCommand(ui *term.Terminal) *cli.Command {
@@ -54,9 +54,9 @@ func simulateFleet(c *cli.Context, ui *term.Terminal) error {
 	}
 
 	loads := ec2sim.Workloads()
-	rows := ec2sim.Table(loads, rules, worker.CPUs())
+	rows := ec2sim.Table(loads, rules, hashworker.CPUs())
 	runs := ec2sim.ProgramWorkloads(ec2sim.Cores)
-	programRows := ec2sim.Table(runs, []ec2sim.Rule{ec2sim.Programs(drain)}, worker.CPUs())
+	programRows := ec2sim.Table(runs, []ec2sim.Rule{ec2sim.Programs(drain)}, hashworker.CPUs())
 
 	if f := term.Format(c); f != term.FormatTable {
 		type workload struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node/cli/internal/term"
-	"workmanager/node/internal/tools/sim"
+	"workmanager/node/tools/sim"
 )
 
 func TestRepeatCommand_givesTheSameConfig(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lazyregexp"
+	"workmanager/jobs/lib/lazyregexp"
 )
 
 // Variable names the devices that a CUDA program may use.

@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"workmanager/jobs/disk"
+	"workmanager/jobs/lib/disk"
 )
 
 // The resolution of a file's change time is a timer tick, or up to two seconds on old file systems.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"workmanager/jobs/disk"
+	"workmanager/jobs/lib/disk"
 )
 
 // Dir is the working directory of one slot. Names of files are clean and relative to it. The zero

@@ -7,11 +7,11 @@ import (
 
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/internal/display"
-	"workmanager/node/run"
-	"workmanager/node/run/input"
+	"workmanager/node/runner"
+	"workmanager/node/runner/input"
 )
 
-// Parallel implements run.Observer for 'workmanager parallel', whose stderr belongs to the jobs.
+// Parallel implements runner.Observer for 'workmanager parallel', whose stderr belongs to the jobs.
 // It prints only notices and, on request, progress.
 type Parallel struct {
 	prefix       string
@@ -71,33 +71,33 @@ func (s *Parallel) update(change func(*runProgress)) {
 	}
 }
 
-// Planned implements run.Observer.
+// Planned implements runner.Observer.
 func (s *Parallel) Planned(_, total int) { s.update(func(p *runProgress) { p.all = max(total, 0) }) }
 
-// Started implements run.Observer.
+// Started implements runner.Observer.
 func (s *Parallel) Started(in input.Record) {
 	s.update(func(p *runProgress) { p.start(in, time.Now()) })
 }
 
-// Stopped implements run.Observer.
+// Stopped implements runner.Observer.
 func (s *Parallel) Stopped(in input.Record) {
 	s.update(func(p *runProgress) { p.stop(in, time.Now()) })
 }
 
-// Ended implements run.Observer.
-func (s *Parallel) Ended(r run.Result) { s.update(func(p *runProgress) { p.end(r) }) }
+// Ended implements runner.Observer.
+func (s *Parallel) Ended(r runner.Result) { s.update(func(p *runProgress) { p.end(r) }) }
 
-// Notice implements run.Observer.
+// Notice implements runner.Observer.
 func (s *Parallel) Notice(text string) {
 	if text != "" {
 		s.console.Print([]string{s.prefix + display.Printable(text)}, nil)
 	}
 }
 
-// Warn implements run.Observer.
+// Warn implements runner.Observer.
 func (s *Parallel) Warn(text string) { s.Notice("warning: " + text) }
 
-// Waiting implements run.Observer.
+// Waiting implements runner.Observer.
 func (s *Parallel) Waiting(reason string) {
 	s.mu.Lock()
 	s.count.waitReason = reason
@@ -111,5 +111,5 @@ func (s *Parallel) Waiting(reason string) {
 	}
 }
 
-// Log implements run.Observer. Package parallel prints the stderr of jobs itself.
+// Log implements runner.Observer. Package parallel prints the stderr of jobs itself.
 func (s *Parallel) Log(io.Reader) {}

@@ -21,8 +21,8 @@ import (
 	"workmanager/jobs/joberr"
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/internal/display"
-	"workmanager/node/run"
-	"workmanager/node/run/input"
+	"workmanager/node/runner"
+	"workmanager/node/runner/input"
 	"workmanager/web/client"
 )
 
@@ -36,14 +36,14 @@ type RunConfig struct {
 	Client *client.Client // nil in a local run
 }
 
-// Run shows the progress and the summary of "workmanager run" on stderr, and implements run.Observer. If
+// Run shows the progress and the summary of "workmanager run" on stderr, and implements runner.Observer. If
 // stdout is not a terminal, the name of each --out file is printed there once the file is complete.
 //
 // Events only update counters and queues. One goroutine writes them, so a stopped terminal
 // does not stop programs. Only Log writes at once, since a job's stderr can be large.
 type Run struct {
 	opts        RunConfig
-	cfg         *run.Config
+	cfg         *runner.Config
 	console     *screen.Console
 	began       time.Time
 	took        time.Duration // set by Stop
@@ -70,7 +70,7 @@ const (
 )
 
 // StartRun starts showing a run and sets cfg.Observer and cfg.Stdout.
-func StartRun(opts RunConfig, cfg *run.Config) *Run {
+func StartRun(opts RunConfig, cfg *runner.Config) *Run {
 	s := &Run{opts: opts, cfg: cfg, began: time.Now(), isVerbose: !opts.JSON && !opts.Quiet}
 	if !opts.JSON {
 		pipesNames := cfg.Out != "" && !screen.IsTerminal(opts.Stdout)
@@ -169,7 +169,7 @@ func (s *Run) Waiting(why string) {
 }
 
 // workerHint returns the advice to start a worker for a run. It never takes the kind for a program.
-func workerHint(cfg *run.Config) string {
+func workerHint(cfg *runner.Config) string {
 	const start = "Start a worker on another machine:  workmanager worker "
 	switch {
 	case len(cfg.Command) == 0:
@@ -181,7 +181,7 @@ func workerHint(cfg *run.Config) string {
 }
 
 // Ended records the final result of one input.
-func (s *Run) Ended(r run.Result) {
+func (s *Run) Ended(r runner.Result) {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -195,7 +195,7 @@ func (s *Run) Ended(r run.Result) {
 		}
 		return
 	}
-	f := failure{Input: r.Input.Name(), Error: r.Err.Error(), ID: r.ID.String(), isLine: !r.Input.IsFile, job: r.ID, isCancelled: errors.Is(r.Err, run.ErrJobCancelled)}
+	f := failure{Input: r.Input.Name(), Error: r.Err.Error(), ID: r.ID.String(), isLine: !r.Input.IsFile, job: r.ID, isCancelled: errors.Is(r.Err, runner.ErrJobCancelled)}
 	if failed, ok := errors.AsType[*joberr.Failed](r.Err); ok && len(s.failures) < maxFailuresShown {
 		f.setStderr(jobs.DecodeLog(failed.Stderr).Joined())
 	}
@@ -331,10 +331,10 @@ func (s *Run) Stop() error {
 }
 
 // PrintCutOff lists the jobs whose programs were stopped midway. Call all Print methods after Stop.
-func (s *Run) PrintCutOff(sum run.Summary) {
+func (s *Run) PrintCutOff(sum runner.Summary) {
 	if len(sum.CutOff) > 0 && s.isVerbose {
 		slices.Sort(sum.CutOff)
-		s.console.Print([]string{"workmanager: " + display.Printable(run.CutOffText(sum.CutOff))}, nil)
+		s.console.Print([]string{"workmanager: " + display.Printable(runner.CutOffText(sum.CutOff))}, nil)
 		s.hasHeader = true // PrintSummary prints a summary if hasHeader is set, and one should follow this line
 	}
 }
@@ -353,13 +353,13 @@ func (s *Run) EachFailure(f func(id, input, reason string)) {
 func (s *Run) Dashboard() string { return s.opts.Dashboard }
 
 // PrintInterrupted prints the summary of an interrupted run.
-func (s *Run) PrintInterrupted(sum run.Summary) {
+func (s *Run) PrintInterrupted(sum runner.Summary) {
 	s.console.Print([]string{interruptedText(sum.Done, s.count.all, sum.Elsewhere, resumingCommand(s.cfg))}, nil)
 }
 
 // PrintSummary prints the summary of a finished run. A short, successful run whose stderr is
 // not a terminal prints no summary.
-func (s *Run) PrintSummary(ctx context.Context, sum run.Summary) {
+func (s *Run) PrintSummary(ctx context.Context, sum runner.Summary) {
 	hasProblems := sum.Failed > 0 || len(sum.LostFiles)+len(sum.Warnings) > 0
 	isWorthReporting := sum.Before > 0 || s.hasHeader || screen.IsTerminal(s.opts.Stderr)
 	reportsSuccess := s.isVerbose && isWorthReporting
@@ -368,7 +368,7 @@ func (s *Run) PrintSummary(ctx context.Context, sum run.Summary) {
 	}
 }
 
-func (s *Run) summary(ctx context.Context, sum run.Summary) string {
+func (s *Run) summary(ctx context.Context, sum runner.Summary) string {
 	if s.cfg.Detach && sum.Failed == 0 {
 		return fmt.Sprintf("%s submitted. The same command without --detach collects the outputs.", jobs.Plural(sum.Done, "job"))
 	}
@@ -397,11 +397,11 @@ type Report struct {
 	LostFiles []string       `json:"lost_files,omitempty"`
 	Warnings  []string       `json:"warnings,omitempty"`
 	Hosts     map[string]int `json:"hosts,omitempty"`
-	Slowest   run.Peak       `json:"slowest,omitzero"`
-	Largest   run.Peak       `json:"peak_memory,omitzero"`
+	Slowest   runner.Peak    `json:"slowest,omitzero"`
+	Largest   runner.Peak    `json:"peak_memory,omitzero"`
 }
 
 // Report returns the summary of a stopped run.
-func (s *Run) Report(sum run.Summary) Report {
+func (s *Run) Report(sum runner.Summary) Report {
 	return Report{sum.Done, sum.Failed, sum.Before, sum.Bytes, s.took.Seconds(), s.failures, sum.Outdated, sum.Changed, sum.LostFiles, slices.Concat(sum.Doubts, sum.Warnings), sum.Hosts, sum.Slowest, sum.Largest}
 }

@@ -11,8 +11,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/internal/display"
-	"workmanager/node/run"
-	"workmanager/node/run/input"
+	"workmanager/node/runner"
+	"workmanager/node/runner/input"
 )
 
 // runProgress counts the jobs of a run and estimates the remaining time.
@@ -50,7 +50,7 @@ func (r *runProgress) stop(in input.Record, now time.Time) {
 	}
 }
 
-func (r *runProgress) end(e run.Result) {
+func (r *runProgress) end(e runner.Result) {
 	if e.Retracts { // the job was counted as done, but its output was then lost
 		r.done--
 	} else if e.Before {

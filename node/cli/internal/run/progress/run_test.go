@@ -17,8 +17,8 @@ import (
 	"workmanager/jobs/joberr"
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/internal/display"
-	"workmanager/node/run"
-	"workmanager/node/run/input"
+	"workmanager/node/runner"
+	"workmanager/node/runner/input"
 	"workmanager/web/client"
 )
 
@@ -31,7 +31,7 @@ func TestRunProgress_barFitsWidth(t *testing.T) {
 		for i := range done + failed {
 			in := input.Record{Fields: []string{"before"}, N: i + 1}
 			r.start(in, at.Add(time.Duration(i/4)*6*time.Second))
-			res := run.Result{Input: in}
+			res := runner.Result{Input: in}
 			if i < failed {
 				res.Err = errors.New("exit 1")
 			}
@@ -94,7 +94,7 @@ func TestRunProgress_remaining(t *testing.T) {
 		now := at.Add(time.Duration(n/4) * 6 * time.Second)
 		if n >= 4 {
 			r.stop(input.Record{N: n - 4}, now)
-			r.end(run.Result{Input: input.Record{N: n - 4}})
+			r.end(runner.Result{Input: input.Record{N: n - 4}})
 		}
 		r.start(input.Record{N: n}, now)
 		if n%4 != 3 || n < 4 {
@@ -110,11 +110,11 @@ func TestRunProgress_remaining(t *testing.T) {
 	// Jobs done by an earlier process do not affect the rate.
 	r = &runProgress{all: 1000, running: map[int]runningJob{}}
 	for n := range 900 {
-		r.end(run.Result{Input: input.Record{N: n}, Before: true})
+		r.end(runner.Result{Input: input.Record{N: n}, Before: true})
 	}
 	r.start(input.Record{N: 900}, at)
 	r.stop(input.Record{N: 900}, at.Add(2*time.Second))
-	r.end(run.Result{Input: input.Record{N: 900}})
+	r.end(runner.Result{Input: input.Record{N: 900}})
 	if got, want := r.remaining(at.Add(2*time.Second)), 198*time.Second; got != want {
 		t.Errorf("remaining = %s, want %s", got, want)
 	}
@@ -156,7 +156,7 @@ func TestSummary_text(t *testing.T) {
 		name := fmt.Sprintf("tape-%04da.wav", 388+i)
 		many = append(many, failed("in/"+name, fmt.Sprintf("exit 1: %s: invalid data at 0x%x", name, 0xabc0+i), ""))
 	}
-	slowest, largest := run.Peak{Input: "a\x1b[2J.wav", Seconds: 80}, run.Peak{Input: "b.wav", Usage: jobs.Usage{MaxRSSBytes: 200 << 20}}
+	slowest, largest := runner.Peak{Input: "a\x1b[2J.wav", Seconds: 80}, runner.Peak{Input: "b.wav", Usage: jobs.Usage{MaxRSSBytes: 200 << 20}}
 	var causes []failure
 	for _, user := range strings.Fields("ann bob cem dee eve fay") {
 		causes = append(causes, failed("x", "exit 1: no user '"+user+"'", ""), failed("x", "exit 1: KeyError: 'tax_rate'", ""))
@@ -171,14 +171,14 @@ func TestSummary_text(t *testing.T) {
 		e    summary
 		want string
 	}{
-		{"all_well", summary{sum: run.Summary{Done: 40, Bytes: 163 << 20}, took: 88 * time.Second, hasFiles: true},
+		{"all_well", summary{sum: runner.Summary{Done: 40, Bytes: 163 << 20}, took: 88 * time.Second, hasFiles: true},
 			`40 of 40 done in 1m 28s: 40 files, 163 MiB of output.`},
-		{"a_long_run_names_its_peaks", summary{sum: run.Summary{Done: 2, Bytes: 7, Slowest: slowest, Largest: largest}, took: 88 * time.Second}, `
+		{"a_long_run_names_its_peaks", summary{sum: runner.Summary{Done: 2, Bytes: 7, Slowest: slowest, Largest: largest}, took: 88 * time.Second}, `
 2 of 2 done in 1m 28s: 7 B of output.
 Slowest job: 1m20s (a [2J.wav). Peak memory: 200 MiB (b.wav).`},
-		{"to_stdout_after_an_earlier_run", summary{sum: run.Summary{Done: 1, Before: 1, Bytes: 7, Slowest: slowest, Largest: largest}, took: 12 * time.Millisecond},
+		{"to_stdout_after_an_earlier_run", summary{sum: runner.Summary{Done: 1, Before: 1, Bytes: 7, Slowest: slowest, Largest: largest}, took: 12 * time.Millisecond},
 			`1 of 1 done in 12ms: 7 B of output, 1 from an earlier run.`},
-		{"a_few_failures", summary{sum: run.Summary{Done: 38, Failed: 3, Bytes: 155 << 20}, took: 88 * time.Second, hasFiles: true,
+		{"a_few_failures", summary{sum: runner.Summary{Done: 38, Failed: 3, Bytes: 155 << 20}, took: 88 * time.Second, hasFiles: true,
 			failures: []failure{html, full, limit}, dashboard: "http://10.0.0.1:5000/", nodeFlag: " --node http://10.0.0.1:5000"}, `
 38 of 41 done in 1m 28s: 38 files, 155 MiB of output. 3 failed:
 
@@ -192,7 +192,7 @@ Slowest job: 1m20s (a [2J.wav). Peak memory: 200 MiB (b.wav).`},
 Run the same command again to retry the failed jobs.
 Details:  workmanager job get ` + id + ` --node http://10.0.0.1:5000
 Dashboard:  http://10.0.0.1:5000/`},
-		{"a_long_reason", summary{sum: run.Summary{Failed: 1}, took: time.Second, failures: []failure{memory}}, `
+		{"a_long_reason", summary{sum: runner.Summary{Failed: 1}, took: time.Second, failures: []failure{memory}}, `
 0 of 1 done in 1s. 1 failed:
 
   big  it was beyond its limit of 200 MiB of memory (ask for more with
@@ -200,7 +200,7 @@ Dashboard:  http://10.0.0.1:5000/`},
 
 Run the same command again to retry the failed jobs.
 Details:  workmanager job get ` + id},
-		{"many_failures", summary{sum: run.Summary{Failed: 29}, took: 3700 * time.Second, failures: many}, `
+		{"many_failures", summary{sum: runner.Summary{Failed: 29}, took: 3700 * time.Second, failures: many}, `
 0 of 29 done in 1h 01m. 29 failed:
 
   22 x exit 1: tape-0388a.wav: invalid data at 0xabc0  in/tape-0388a.wav, ...
@@ -208,7 +208,7 @@ Details:  workmanager job get ` + id},
 
 Run the same command again to retry the failed jobs.
 Details:  workmanager job get ` + id},
-		{"causes", summary{sum: run.Summary{Failed: 15}, took: time.Second, failures: causes}, `
+		{"causes", summary{sum: runner.Summary{Failed: 15}, took: time.Second, failures: causes}, `
 0 of 15 done in 1s. 15 failed:
 
   6 x exit 1: no user 'ann'           x, ...
@@ -219,7 +219,7 @@ Details:  workmanager job get ` + id},
 
 Run the same command again to retry the failed jobs.
 Details:  workmanager job get ` + id},
-		{"many_errors", summary{sum: run.Summary{Failed: 14}, took: time.Second, failures: different}, `
+		{"many_errors", summary{sum: runner.Summary{Failed: 14}, took: time.Second, failures: different}, `
 0 of 14 done in 1s. 14 failed:
 
   1 x exit 1: y           x
@@ -245,8 +245,8 @@ Details:  workmanager job get ` + id},
 	}
 	for want, got := range map[string]string{
 		"stopped; 21 of 40 are done and kept. The same command resumes.":                                                                    interruptedText(21, 40, 0, "The same command"),
-		"stopped; 1 is done and kept. The command without --fresh resumes.":                                                                 interruptedText(1, 0, 0, resumingCommand(&run.Config{Fresh: true})),
-		"stopped; 1 of 5 is done and kept. The same command resumes.\n3 jobs continue on workers. The same command collects their outputs.": interruptedText(1, 5, 3, resumingCommand(&run.Config{})),
+		"stopped; 1 is done and kept. The command without --fresh resumes.":                                                                 interruptedText(1, 0, 0, resumingCommand(&runner.Config{Fresh: true})),
+		"stopped; 1 of 5 is done and kept. The same command resumes.\n3 jobs continue on workers. The same command collects their outputs.": interruptedText(1, 5, 3, resumingCommand(&runner.Config{})),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -291,7 +291,7 @@ func TestDiagnose_fetchesStderrOfRemoteAttempt(t *testing.T) {
 	defer node.Close()
 	cl := &client.Client{URLs: []string{node.URL}}
 	defer cl.Close()
-	s := &Run{opts: RunConfig{Client: cl}, cfg: &run.Config{Worker: "here"}, failures: []failure{{Input: "a line", Error: "failed", isLine: true, job: id}}}
+	s := &Run{opts: RunConfig{Client: cl}, cfg: &runner.Config{Worker: "here"}, failures: []failure{{Input: "a line", Error: "failed", isLine: true, job: id}}}
 	s.diagnose(t.Context(), "here")
 	f := s.failures[0]
 	if got, want := fmt.Sprintf("%s, %s: %q", f.reason, f.where, f.stderr), `exit 1, same error on 2 workers: ["first" "bad"]`; got != want {
@@ -351,17 +351,17 @@ Run the same command again to retry the failed jobs.
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var stderr, stdout bytes.Buffer
-				cfg := run.Config{Command: []string{"/bin/cat"}, Out: "{}.out", Jobs: 1}
+				cfg := runner.Config{Command: []string{"/bin/cat"}, Out: "{}.out", Jobs: 1}
 				began := time.Now()
 				s := StartRun(RunConfig{Config: screen.Config{Stdout: &stdout, Stderr: &stderr, Interval: 30 * time.Second}}, &cfg)
 				s.Planned(1, -1)
 				time.Sleep(100 * time.Millisecond) // so that no job ends exactly when a line is due
-				var sum run.Summary
+				var sum runner.Summary
 				for n := range tc.jobs {
 					in := input.Record{Fields: []string{fmt.Sprint(n + 1)}, N: n + 1}
 					s.Started(in)
 					time.Sleep(10 * time.Second)
-					r := run.Result{Input: in, Target: in.Name() + ".out", Bytes: 7}
+					r := runner.Result{Input: in, Target: in.Name() + ".out", Bytes: 7}
 					if in.N == tc.fail {
 						r.Err = &joberr.Failed{Reason: "exit 1: no", Stderr: []byte("no\n")}
 						sum.Failed++
@@ -389,7 +389,7 @@ Run the same command again to retry the failed jobs.
 }
 
 func TestRun_logsEachWaitReasonOnce(t *testing.T) {
-	s := &Run{cfg: &run.Config{}, console: &screen.Console{}, isVerbose: true}
+	s := &Run{cfg: &runner.Config{}, console: &screen.Console{}, isVerbose: true}
 	for _, why := range []string{"", "It has failed, and is tried again in 2.1 s.", "It has failed, and is tried again in 1 s.", "", "No node answers.", "No node answers."} {
 		s.Waiting(why)
 	}
@@ -405,7 +405,7 @@ func TestWorkerHint_neverTakesTheKindForAProgram(t *testing.T) {
 		{"gzip", "gzip -9", "--kind gzip"},
 		{"", "gzip -9", "--programs"},
 	} {
-		got := workerHint(&run.Config{Kind: tc.kind, Command: strings.Fields(tc.command)})
+		got := workerHint(&runner.Config{Kind: tc.kind, Command: strings.Fields(tc.command)})
 		if !strings.HasSuffix(got, "workmanager worker "+tc.want) {
 			t.Errorf("kind %q, command %q: got %q, want %s", tc.kind, tc.command, got, tc.want)
 		}
@@ -419,6 +419,6 @@ func BenchmarkRun_events(b *testing.B) {
 	}
 	for n := 1; b.Loop(); n++ {
 		s.Started(input.Record{Fields: []string{"input"}, N: n})
-		s.Ended(run.Result{Input: input.Record{Fields: []string{"input"}, N: n}})
+		s.Ended(runner.Result{Input: input.Record{Fields: []string{"input"}, N: n}})
 	}
 }

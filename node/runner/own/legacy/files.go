@@ -1,0 +1,156 @@
+package legacy
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"workmanager/jobs/lib/durable"
+	"workmanager/node/runner/journal"
+)
+
+const (
+	idLength   = 32         // length of a run's identity
+	nameLength = 26         // length of its random name
+	suffix     = ".journal" // turns the path of a name file into that of the run's journal
+)
+
+// oldRun is the content of a run's two files.
+type oldRun struct {
+	*history
+	id, name string
+	created  time.Time
+	stamp    journal.Stamp // stamp of the journal file
+}
+
+// listNameFiles returns the paths of the name files in the state directory.
+func listNameFiles(state string) (paths []string) {
+	entries, _ := os.ReadDir(state) // the run reports an unreadable directory
+	for _, e := range entries {
+		if len(e.Name()) == idLength && strings.Trim(e.Name(), "0123456789abcdef") == "" && e.Type().IsRegular() {
+			paths = append(paths, filepath.Join(state, e.Name()))
+		}
+	}
+	return paths
+}
+
+// lockNameFiles opens and locks the name files of the inactive runs. The caller closes them, also after an error.
+func lockNameFiles(state string) (files []*os.File, hasActive bool, _ error) {
+	for _, path := range listNameFiles(state) {
+		f, err := os.OpenFile(path, os.O_RDWR, 0)
+		switch {
+		case errors.Is(err, fs.ErrNotExist): // the run has just finished
+		case err != nil:
+			return files, hasActive, err
+		case tryLock(f):
+			files = append(files, f)
+		default:
+			hasActive = true
+			_ = f.Close() // the file was not used
+		}
+	}
+	return files, hasActive, nil
+}
+
+// CheckInactive returns a *journal.BusyError if a process of an earlier release has a run open. It must follow
+// Import, which leaves only such runs.
+func CheckInactive(state, run string) error {
+	path := filepath.Join(state, run)
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	_, pid := readName(f)
+	// The name file has the ID of the run's first process. Prefer the process that now holds the lock on the journal.
+	if log, err := os.Open(path + suffix); err == nil {
+		defer log.Close()
+		lock := syscall.Flock_t{Type: syscall.F_WRLCK}
+		if syscall.FcntlFlock(log.Fd(), syscall.F_GETLK, &lock) == nil && lock.Type != syscall.F_UNLCK {
+			pid = int(lock.Pid)
+		}
+	}
+	host, _ := os.Hostname() // only for the message
+	return &journal.BusyError{Holder: &journal.Invocation{Host: host, PID: pid}}
+}
+
+// readRuns reads the runs of the name files that still exist and have a name.
+func readRuns(files []*os.File) (runs []*oldRun, _ error) {
+	for _, f := range files {
+		name, _ := readName(f)
+		if name == "" || !isLinked(f) {
+			continue
+		}
+		r := &oldRun{
+			history: newHistory(), id: filepath.Base(f.Name()), name: name,
+			created: time.Unix(0, journal.Stat(f.Name()).Mtime), stamp: journal.Stat(f.Name() + suffix),
+		}
+		log, err := os.Open(f.Name() + suffix)
+		if err == nil {
+			err = r.replay(log)
+			_ = log.Close() // the file was only read
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the first release had no journals
+			return nil, err
+		}
+		runs = append(runs, r)
+	}
+	return runs, nil
+}
+
+// readName returns the contents of a name file. The name is "" if the file is empty or damaged.
+func readName(f *os.File) (name string, pid int) {
+	text, _ := io.ReadAll(io.NewSectionReader(f, 0, 100)) // an unreadable name is a missing name
+	name, rest, isWhole := strings.Cut(string(text), " ")
+	pid, _ = strconv.Atoi(strings.TrimSpace(rest)) // only for a message
+	if !isWhole || len(name) != nameLength {
+		return "", pid
+	}
+	return name, pid
+}
+
+// isLinked reports whether f is still the file at its path.
+func isLinked(f *os.File) bool {
+	opened, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	current, err := os.Stat(f.Name())
+	return err == nil && os.SameFile(opened, current)
+}
+
+// tryLock reports whether no other process has a lock on f. It reports true on a file system without locks.
+func tryLock(f *os.File) bool {
+	return !errors.Is(durable.TryLock(f, durable.Exclusive), durable.ErrLocked)
+}
+
+// remove deletes the files of a run, whose name file is locked. The name file is emptied first: a name without a journal
+// would look like a run of the first release.
+func remove(f *os.File) error {
+	if err := errors.Join(f.Truncate(0), f.Sync()); err != nil {
+		return err
+	}
+	for _, path := range []string{f.Name() + suffix, f.Name() + suffix + ".new", f.Name()} {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// usesRemoteNode reports whether the run has --node. For a run without a journal that is unknown.
+func (r *oldRun) usesRemoteNode() bool { return r.first != nil && r.first.Node != "" }
+
+// tagHash returns the part after "~" in the run's tag.
+func (r *oldRun) tagHash() string {
+	if r.isKeyed() {
+		return keyHash(r.first.Key)
+	}
+	return nameHash(r.name)
+}

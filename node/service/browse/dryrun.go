@@ -1,0 +1,133 @@
+package browse
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/node/service/hashjobs"
+	"workmanager/web/api"
+)
+
+// maxDryRunJobs bounds the jobs that the dry run of a retry reads, because the client waits for the response.
+const maxDryRunJobs = 10_000
+
+// refusal returns why an action would not change a job, or nil. The commit may refuse a job for further reasons.
+func refusal(do string, v *jobs.View) error {
+	switch {
+	case do == api.DoPurge && v.Purged:
+		return fmt.Errorf("job %s is already purged", v.ID)
+	case do == api.DoCancel && v.Ended():
+		return errEnded(&v.Job)
+	case do != api.DoRetry:
+		return nil
+	}
+	if _, reopens := v.Retry(v.DoneAt); !reopens {
+		return cmp.Or(hashjobs.RetryError(v.Job), fmt.Errorf("job %s has not failed since its last retry", v.ID))
+	}
+	if v.Task != nil && v.Task.IsLocalOnly() {
+		return jobs.ErrLocalOnly(v.ID)
+	}
+	return nil
+}
+
+func errEnded(j *jobs.Job) error {
+	if j.Rank == jobs.Cancelled {
+		return fmt.Errorf("job %s is already cancelled", j.ID)
+	}
+	return fmt.Errorf("job %s has already %s", j.ID, j.Rank)
+}
+
+// countChanges returns how many jobs an action would change. It reads the jobs only if the answer does not follow from
+// the state that q selects.
+func (b *Browser) countChanges(ctx context.Context, a *action, ids []jobs.ID, q jobs.ListQuery) (int64, error) {
+	if q.Filter == nil {
+		return b.countChangesByID(ctx, a, ids)
+	}
+	areOpen := q.State == jobs.StateOpen || q.State == jobs.StateQueued || q.State == jobs.StateLeased
+	switch a.Do {
+	case api.DoCancel:
+		if !areOpen {
+			return 0, nil
+		}
+	case api.DoReschedule:
+		if a.from != jobs.WaitScheduled && time.Until(a.runAt) > jobs.MaxRetryDelay {
+			return 0, nil
+		}
+	case api.DoPurge:
+		// A purge deletes a job's task, so a purged job can match only a filter that needs no task, like those that
+		// match hash jobs.
+		mayBePurged := !areOpen && q.Filter.Chains()
+		if mayBePurged {
+			return b.Store.Browser.CountUnpurged(ctx, *q.Filter, q.State)
+		}
+	case api.DoRetry:
+		if q.State != jobs.StateFailed {
+			return 0, nil
+		}
+		return b.countRetries(ctx, q, a.Jobs, maxDryRunJobs)
+	}
+	return a.Jobs, nil
+}
+
+// countRetries returns how many of the total jobs that match q a retry would change. It stops after reading
+// limit jobs, and assumes that the rest would change.
+func (b *Browser) countRetries(ctx context.Context, q jobs.ListQuery, total, limit int64) (int64, error) {
+	var examined, changeable int64
+	for examined < min(total, limit) {
+		page, err := b.Queue.Jobs(ctx, q)
+		if err != nil {
+			return 0, err
+		}
+		examined += int64(len(page.Jobs))
+		views := slices.DeleteFunc(page.Jobs, func(v jobs.View) bool { return v.Purged })
+		n, err := b.countChangeable(ctx, api.DoRetry, views)
+		if err != nil {
+			return 0, err
+		}
+		changeable += n
+		if !page.More {
+			return min(changeable, total), nil
+		}
+		q.After = page.Cursor
+	}
+	return min(changeable+max(total-examined, 0), total), nil
+}
+
+func (b *Browser) countChangesByID(ctx context.Context, a *action, ids []jobs.ID) (int64, error) {
+	views, err := b.existingJobs(ctx, ids)
+	if err != nil {
+		return 0, err
+	}
+
+	views = slices.DeleteFunc(views, func(v jobs.View) bool { return a.checkState(&v) != nil })
+	if a.Do == api.DoReschedule {
+		views = slices.DeleteFunc(views, func(v jobs.View) bool {
+			return v.Task == nil || store.CheckReschedule(&v.Job, v.Task, time.Until(a.runAt)) != nil
+		})
+	}
+	return b.countChangeable(ctx, a.Do, views)
+}
+
+func (b *Browser) countChangeable(ctx context.Context, do string, views []jobs.View) (n int64, err error) {
+	for i := range views {
+		v := &views[i]
+		if refusal(do, v) != nil {
+			continue
+		}
+		lacksInputs := false
+		if do == api.DoRetry && v.Kind != "" {
+			if lacksInputs, err = b.Store.Blobs.LacksRetryInputs(ctx, &v.Job); err != nil {
+				return 0, err
+			}
+		}
+		if !lacksInputs {
+			n++
+		}
+	}
+	return n, nil
+}

@@ -1,0 +1,91 @@
+package browse
+
+import (
+	"context"
+	"strings"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/node/service/programjobs"
+	"workmanager/web/api"
+	"workmanager/web/wire"
+)
+
+// addForecast fills in k with what the kind's open jobs wait for, and when they will be done. f selects the jobs of k,
+// and latest lists the workers of its recently completed jobs.
+func (b *Browser) addForecast(ctx context.Context, k *api.Kind, f jobs.Filter, census *programjobs.Census, latest []string) (err error) {
+	limit := census.Limits.Of(k.Kind)
+	k.Limit = wire.LimitStatusOf(limit)
+	if k.Delayed, err = b.countDelayed(ctx, k, f.Owner); err != nil {
+		return err
+	}
+	due := jobs.Totals(k.Totals)
+	due.Queued -= k.Delayed
+	k.Demand = wire.Demand(due.Leased, due.Queued, k.Paused, limit)
+	service, err := census.Service(ctx, programjobs.Waiting{Kind: k.Kind, Owner: f.Owner, Due: due.Queued, NotDue: due.Leased + k.Delayed})
+	if err != nil {
+		return err
+	}
+	each := mean(k.RunSeconds) // seconds per job
+	k.Unserved = service.Unserved
+	estimate := b.estimate(census.Running, f, each)
+	k.Overdue = min(estimate.Overdue, due.Leased)
+	left := secondsLeft(due, estimate, latest)
+	if left > 0 && k.Unserved == 0 {
+		k.LeftSeconds = max(left, limit.MinSeconds(due.Queued, each*float64(due.Queued)))
+	}
+	return nil
+}
+
+// countDelayed returns how many of k's queued jobs are delayed. The store counts delayed jobs only by kind. So the
+// result is only a lower bound if k's jobs were filtered by anything but the owner, or if the owner has too many ready
+// jobs to count.
+func (b *Browser) countDelayed(ctx context.Context, k *api.Kind, owner string) (int64, error) {
+	all := b.Store.TaskTable.Kind(k.Kind)
+	if all.Delayed == 0 {
+		return 0, nil
+	}
+	queued := k.Totals.Queued - k.Totals.Unsubmitted
+	notDelayed := all.Queued - all.Delayed - k.Totals.Leased // upper bound for the jobs that the filter selects
+	if owner != "" {
+		ready, isExact, err := b.countReady(ctx, k.Kind, owner)
+		if err != nil {
+			return 0, err
+		}
+		if isExact {
+			notDelayed = ready
+		}
+	}
+	return max(min(queued-notDelayed, all.Delayed, queued), 0), nil
+}
+
+// countReady counts an owner's ready jobs of a kind.
+func (b *Browser) countReady(ctx context.Context, kind, owner string) (total int64, isExact bool, _ error) {
+	classes, err := b.Store.TaskTable.ReadyNeeds(ctx, kind, owner)
+	if err != nil {
+		return 0, false, err
+	}
+	for _, needs := range classes {
+		n, err := b.Store.TaskTable.CountReadyOf(ctx, kind, owner, needs.Class())
+		if err != nil || n == store.MaxReadyCount {
+			return 0, false, err
+		}
+		total += n
+	}
+	return total, true, nil
+}
+
+// estimate returns an estimate that has the running attempts with f's owner, run and kind.
+func (b *Browser) estimate(running []store.RunningAttempt, f jobs.Filter, meanSeconds float64) *store.Estimate {
+	e := &store.Estimate{MeanSeconds: meanSeconds}
+	matches := func(want, got string) bool { return want == "" || want == got }
+	now := b.Store.Browser.Invocations().Now
+	for _, a := range running {
+		isInRun := matches(f.Run, a.Run) || strings.HasPrefix(a.Run, f.Run+"~")
+		if !isInRun || !matches(f.Owner, a.Owner) || !matches(f.Kind, a.Kind) {
+			continue
+		}
+		e.Add(a, now)
+	}
+	return e
+}

@@ -1,0 +1,291 @@
+package programjobs
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// limiters connects a jobs.Limiter per limited kind with this node's store. It is safe for concurrent use.
+type limiters struct {
+	registry  *store.Registry
+	taskTable *store.TaskTable
+	leases    *store.Leases
+	now       func() time.Time
+	wake      func(kind string) // called when a limit may allow more leases; must not block
+
+	// countMu makes three actions atomic: calling a limiter's Sweep, counting the leases in the store, and using that
+	// count. See withLeaseCount.
+	countMu sync.Mutex
+	// limits holds the limits from which byKind was built. It is changed with both countMu and mu held.
+	limits atomic.Pointer[jobs.KindLimits]
+
+	mu     sync.Mutex // guards byKind and its values; the store's writer takes it
+	byKind map[string]*limiter
+}
+
+// limiter is this node's state for the limit of one kind.
+type limiter struct {
+	jobs.Limiter
+	isUnsaved bool // the recorded job start times have changed since limiters.save last stored them
+
+	// After a refusal by the peer, usually because the end of a lease has not reached it yet, requests pause until
+	// retryAt.
+	backoff time.Duration
+	retryAt time.Time
+}
+
+// remainingBackoff returns the time until the peer may be queried again. It returns 0 if l.backoff has been reset,
+// or the clock was set back.
+func (l *limiter) remainingBackoff(now time.Time) time.Duration {
+	left := l.retryAt.Sub(now)
+	if left < 0 || left > l.backoff {
+		return 0
+	}
+	return left
+}
+
+// update makes byKind match the stored limits, and returns them. ls.countMu is held.
+func (ls *limiters) update(ctx context.Context) (jobs.KindLimits, error) {
+	limits, err := ls.registry.Limits(ctx)
+	if err != nil || slices.Equal(limits, ls.current()) {
+		return limits, err
+	}
+	saved := map[string]store.SavedStarts{}
+	for _, limit := range limits {
+		saved[limit.Kind], err = ls.leases.LoadStarts(ctx, limit.Kind)
+		if err != nil {
+			return nil, err
+		}
+	}
+	now := ls.now()
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	next := map[string]*limiter{}
+	for _, limit := range limits {
+		l := ls.byKind[limit.Kind]
+		if l == nil {
+			l = &limiter{Limiter: jobs.Limiter{Limit: limit}}
+			l.Learn(saved[limit.Kind].Starts, max(now.Sub(saved[limit.Kind].At), 0), now)
+		}
+		l.Limit, l.retryAt = limit, time.Time{}
+		next[limit.Kind] = l
+	}
+	ls.byKind = next
+	ls.limits.Store(&limits)
+	return limits, nil
+}
+
+// current returns the limits as of the last update.
+func (ls *limiters) current() jobs.KindLimits {
+	if limits := ls.limits.Load(); limits != nil {
+		return *limits
+	}
+	return nil
+}
+
+// of returns the limiter that applies to a kind, or nil. ls.mu is held.
+func (ls *limiters) of(kind string) *limiter {
+	if limit := ls.current().Of(kind); limit != nil {
+		return ls.byKind[limit.Kind]
+	}
+	return nil
+}
+
+// withLimiter calls f with the limiter that applies to a kind, if there is one.
+func (ls *limiters) withLimiter(kind string, f func(l *limiter, now time.Time)) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if l := ls.of(kind); l != nil {
+		f(l, ls.now())
+	}
+}
+
+// withLeaseCount is like withLimiter, and also passes the number of leased jobs under the limit.
+func (ls *limiters) withLeaseCount(ctx context.Context, kind string, f func(l *limiter, leased int, now time.Time)) error {
+	ls.countMu.Lock()
+	defer ls.countMu.Unlock()
+	limits, err := ls.update(ctx)
+	limit := limits.Of(kind)
+	if limit == nil {
+		return err
+	}
+	ls.withLimiter(kind, func(l *limiter, now time.Time) { l.Sweep(now) })
+	leased := 0
+	if limit.Concurrency > 0 {
+		if leased, err = ls.taskTable.LeasedUnder(ctx, limits, limit.Kind); err != nil {
+			return err
+		}
+	}
+	ls.withLimiter(kind, func(l *limiter, now time.Time) { f(l, leased, now) })
+	return nil
+}
+
+// room returns how many jobs of a kind may be leased now and, if known, the time until that changes.
+func (ls *limiters) room(ctx context.Context, kind string) (n int, wait time.Duration, err error) {
+	err = ls.withLeaseCount(ctx, kind, func(l *limiter, leased int, now time.Time) {
+		n, wait = l.Room(leased, now)
+		if pause := l.remainingBackoff(now); n > 0 && pause > 0 {
+			n, wait = 0, pause
+		}
+	})
+	return n, wait, err
+}
+
+// admit grants or refuses permits to lease jobs of limited kinds. The permits of a kind with a rate are stored first,
+// so that a restart does not forget them. After an error no permit is held.
+func (ls *limiters) admit(ctx context.Context, permits []jobs.Permit, isLocal bool) ([]jobs.Admission, error) {
+	byKind := map[string][]int{}
+	for i, p := range permits {
+		byKind[p.Kind] = append(byKind[p.Kind], i)
+	}
+	admissions := make([]jobs.Admission, len(permits))
+	var admitted []jobs.Permit
+	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
+		mustSave := false
+		err := ls.withLeaseCount(ctx, kind, func(l *limiter, leased int, now time.Time) {
+			for _, i := range byKind[kind] {
+				admissions[i] = l.Admit(permits[i], isLocal, leased, now)
+				if admissions[i] == jobs.Admitted {
+					admitted = append(admitted, permits[i])
+					mustSave = l.Limit.Rate.Count > 0
+				}
+			}
+		})
+		if err == nil && mustSave {
+			err = ls.save(ctx, kind)
+		}
+		if err != nil {
+			ls.release(admitted)
+			return nil, err
+		}
+	}
+	return admissions, nil
+}
+
+// save stores the recent job start times that count against a kind's rate limit.
+func (ls *limiters) save(ctx context.Context, kind string) error {
+	limit := ls.current().Of(kind)
+	if limit == nil {
+		return nil
+	}
+	return ls.leases.SaveStarts(ctx, limit.Kind, func() (saved store.SavedStarts) {
+		ls.withLimiter(kind, func(l *limiter, now time.Time) {
+			saved, l.isUnsaved = store.SavedStarts{At: now, Starts: l.Checkpoint(now)}, false
+		})
+		return saved
+	})
+}
+
+// release returns permits that were not used.
+func (ls *limiters) release(permits []jobs.Permit) {
+	kinds := map[string]bool{}
+	for _, p := range permits {
+		kinds[p.Kind] = true
+		ls.withLimiter(p.Kind, func(l *limiter, _ time.Time) {
+			l.Release(p)
+			l.isUnsaved = true
+		})
+	}
+	for kind := range kinds {
+		ls.wake(kind)
+	}
+}
+
+// isPending reports whether a job has a permit whose lease is not in the store yet.
+func (ls *limiters) isPending(kind string, id jobs.ID) (isPending bool) {
+	ls.withLimiter(kind, func(l *limiter, _ time.Time) { isPending = l.IsPending(id) })
+	return isPending
+}
+
+// recordPeerAdmission pauses the requests for a kind after a refusal by the peer, for longer each time.
+func (ls *limiters) recordPeerAdmission(kind string, a jobs.Admission) {
+	ls.withLimiter(kind, func(l *limiter, now time.Time) {
+		switch {
+		case a == jobs.Admitted:
+			l.backoff = 0
+		case l.remainingBackoff(now) == 0:
+			l.backoff = min(max(2*l.backoff, time.Millisecond), stepInterval)
+			l.retryAt = now.Add(l.backoff)
+		}
+	})
+}
+
+// observe is the store's Options.OnTasks. It records used permits, and wakes the requests that wait for a limit.
+func (ls *limiters) observe(states iter.Seq[store.TaskState]) {
+	if len(ls.current()) == 0 {
+		return
+	}
+	kinds := map[string]bool{}
+	now := ls.now()
+	ls.mu.Lock()
+	for s := range states {
+		l := ls.of(s.Kind)
+		if l == nil {
+			continue
+		}
+		if l.Observe(s.ID, s.Attempt, s.Revision, now) {
+			l.isUnsaved, kinds[s.Kind] = true, true
+		}
+		if !s.IsLeased && s.Attempt > 0 {
+			l.backoff, kinds[s.Kind] = 0, true
+		}
+	}
+	ls.mu.Unlock()
+	for kind := range kinds {
+		ls.wake(kind)
+	}
+}
+
+// step expires the peer's permits, and stores the job start times that have changed.
+func (ls *limiters) step(ctx context.Context) error {
+	ls.countMu.Lock()
+	_, err := ls.update(ctx)
+	var unsaved []string
+	ls.mu.Lock()
+	for kind, l := range ls.byKind {
+		l.Sweep(ls.now())
+		if l.isUnsaved && l.Limit.Rate.Count > 0 {
+			unsaved = append(unsaved, kind)
+		}
+	}
+	ls.mu.Unlock()
+	ls.countMu.Unlock()
+	for _, kind := range unsaved {
+		err = errors.Join(err, ls.save(ctx, kind))
+	}
+	return err
+}
+
+// startHistories returns the recent job start times of each kind with a rate limit.
+func (ls *limiters) startHistories() map[string][]jobs.Starts {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	all := map[string][]jobs.Starts{}
+	for kind, l := range ls.byKind {
+		if history := l.History(ls.now()); len(history) > 0 {
+			all[kind] = history
+		}
+	}
+	return all
+}
+
+// mergeHistories adds the job start times that this node has missed, given the peer's histories.
+func (ls *limiters) mergeHistories(histories map[string][]jobs.Starts) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	now := ls.now()
+	for kind, history := range histories {
+		if l := ls.byKind[kind]; l != nil && l.Learn(history, 0, now) {
+			l.isUnsaved = true
+		}
+	}
+}

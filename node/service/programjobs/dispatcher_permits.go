@@ -1,0 +1,225 @@
+package programjobs
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+)
+
+// Every lease of a kind with a limit needs a permit from both nodes; see jobs.Limiter. A caller that
+// acquires a permit must either commit the lease or release the permit.
+
+// Admit implements sync.Dispatcher.
+func (d *Dispatcher) Admit(ctx context.Context, requested, released []jobs.Permit) ([]jobs.Admission, error) {
+	d.limiters.release(released)
+	return d.admit(ctx, requested, false)
+}
+
+// admit grants or refuses permits at this node. A node that is behind would count leases that have ended, so it admits
+// everything, and the peer decides alone.
+func (d *Dispatcher) admit(ctx context.Context, permits []jobs.Permit, isLocal bool) ([]jobs.Admission, error) {
+	if d.pair.Behind() != nil {
+		return make([]jobs.Admission, len(permits)), nil
+	}
+	return d.limiters.admit(ctx, permits, isLocal)
+}
+
+// acquirePermits requests permits from both nodes, starting with the arbiter, the node that decides conflicts. If each
+// node started with itself, both could take the last slot and refuse each other. An unreachable peer admits
+// everything.
+func (d *Dispatcher) acquirePermits(ctx context.Context, permits []jobs.Permit) ([]jobs.Admission, error) {
+	if len(permits) == 0 {
+		return nil, nil
+	}
+
+	ctx = context.WithoutCancel(ctx)
+	first, second := d.admitLocally, d.admitAtPeer
+	releaseFirst := d.limiters.release
+	if !d.pair.IsArbiter() {
+		first, second = second, first
+		releaseFirst = func(refused []jobs.Permit) { d.pair.Admit(ctx, nil, refused) }
+	}
+
+	admissions, err := first(ctx, permits)
+	if err != nil {
+		return nil, err
+	}
+
+	var passed, refused []jobs.Permit
+	var indexes []int
+	for i, a := range admissions {
+		if a == jobs.Admitted {
+			passed, indexes = append(passed, permits[i]), append(indexes, i)
+		}
+	}
+
+	final, err := second(ctx, passed)
+	if err != nil {
+		releaseFirst(passed)
+		return nil, err
+	}
+
+	for k, a := range final {
+		admissions[indexes[k]] = a
+		if a != jobs.Admitted {
+			refused = append(refused, passed[k])
+		}
+	}
+	releaseFirst(refused)
+	return admissions, nil
+}
+
+func (d *Dispatcher) admitLocally(ctx context.Context, permits []jobs.Permit) ([]jobs.Admission, error) {
+	return d.admit(ctx, permits, true)
+}
+
+func (d *Dispatcher) admitAtPeer(ctx context.Context, permits []jobs.Permit) ([]jobs.Admission, error) {
+	admissions := d.pair.Admit(ctx, permits, nil)
+	for i, a := range admissions {
+		d.limiters.recordPeerAdmission(permits[i].Kind, a)
+	}
+	return admissions, nil
+}
+
+// releaseUnused releases each acquired permit whose lease was not committed.
+func (d *Dispatcher) releaseUnused(ctx context.Context, permits []jobs.Permit, isLeased func(jobs.ID) bool) {
+	var unused []jobs.Permit
+	for _, p := range permits {
+		if !isLeased(p.ID) {
+			unused = append(unused, p)
+			continue
+		}
+		// Mark the permit as used. The store has usually done so through limiters.observe, but not if a merge has
+		// given the lease a lower attempt number than the permit's.
+		d.limiters.withLimiter(p.Kind, func(l *limiter, now time.Time) { l.Observe(p.ID, p.Attempt, p.Revision, now) })
+	}
+	d.limiters.release(unused)
+	d.pair.Admit(context.WithoutCancel(ctx), nil, unused)
+}
+
+// acquireSubmitterPermits acquires permits for the submissions (orders) that request a lease of a limited kind, and
+// clears the TTL of those that get none.
+func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.Order) ([]jobs.Permit, error) {
+	limits, err := d.catalog.Limits(ctx)
+	if len(limits) == 0 {
+		return nil, err
+	}
+
+	var orders []*jobs.Order
+	var ids []jobs.ID
+	for i := range batch {
+		if o := &batch[i]; o.TTL > 0 && limits.Of(o.Action.Kind) != nil {
+			orders, ids = append(orders, o), append(ids, o.ID)
+		}
+	}
+
+	known, err := d.taskTable.Tasks(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+
+	var permits, acquired []jobs.Permit
+	var permitOrders []*jobs.Order
+	for _, o := range orders {
+		j := known[o.ID]
+		isTaken := j.Phase == jobs.Leased && j.Worker != o.Worker
+		if isTaken || j.Phase == jobs.Over || j.Phase == jobs.Scheduled || j.Group.Key != "" {
+			o.TTL = 0
+			continue
+		}
+
+		p := jobs.Permit{ID: o.ID, Kind: o.Action.Kind, Attempt: j.Attempt + 1}
+		if j.Phase == jobs.Leased {
+			p.Use = jobs.RestartAttempt
+		}
+		permits, permitOrders = append(permits, p), append(permitOrders, o)
+	}
+
+	admissions, err := d.acquirePermits(ctx, permits)
+	for i, a := range admissions {
+		if a == jobs.Admitted {
+			acquired = append(acquired, permits[i])
+		} else {
+			permitOrders[i].TTL = 0
+		}
+	}
+	return acquired, err
+}
+
+// commitWithSubmitterLeases calls commit for a batch in which an order with a TTL requests the job's lease for its
+// submitter. First it clears the TTL of the orders whose submitter must not get the lease.
+func (d *Dispatcher) commitWithSubmitterLeases(ctx context.Context, batch []jobs.Order, commit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
+	if !slices.ContainsFunc(batch, func(o jobs.Order) bool { return o.TTL > 0 }) {
+		return commit()
+	}
+	endDecision := d.pair.BeginDecision()
+	defer endDecision()
+
+	pauses := d.pair.Pauses()
+	isLeavingPeer := d.isStopping() && d.pair.Paired()
+	if isLeavingPeer || d.pair.Behind() != nil {
+		for i := range batch {
+			batch[i].TTL = 0
+		}
+	}
+	permits, err := d.acquireSubmitterPermits(ctx, batch) // acquired before the claims, which cannot be released
+	if err == nil {
+		err = d.restrictSubmitterLeases(ctx, batch)
+	}
+	var out []jobs.Outcome
+	if err == nil {
+		out, err = commit()
+	}
+
+	d.releaseUnused(ctx, permits, func(id jobs.ID) bool {
+		return slices.ContainsFunc(out, func(o jobs.Outcome) bool { return o.Job.ID == id && o.Ticket != "" })
+	})
+	if err == nil && d.catchUpAfterPause(ctx, pauses) {
+		d.withholdSubmitterLeases(ctx, batch, out)
+	}
+	return out, err
+}
+
+// renew extends leases, and returns a lease or a refusal for each ticket. An expired lease of a kind with
+// a concurrency limit is revived only if a slot is free.
+func (d *Dispatcher) renew(ctx context.Context, tickets []string, ttl time.Duration, done float64) ([]jobs.TaskLease, []error, error) {
+	if ttl != 0 { // 0 keeps each lease's duration
+		ttl = clampTTL(ttl)
+	}
+
+	limits, err := d.catalog.Limits(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	leases, refusals, err := d.leases.RenewWithin(ctx, limits, tickets, ttl, done)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	for i, refusal := range refusals {
+		if needed, ok := errors.AsType[*store.PermitError](refusal); ok {
+			leases[i], refusals[i] = d.reviveLease(ctx, needed.Permit, tickets[i], ttl, done)
+		}
+	}
+	return leases, refusals, nil
+}
+
+// reviveLease renews an expired lease if the permit p is granted.
+func (d *Dispatcher) reviveLease(ctx context.Context, p jobs.Permit, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
+	permits := []jobs.Permit{p}
+	admissions, err := d.acquirePermits(ctx, permits)
+	if err != nil {
+		return jobs.TaskLease{}, err
+	}
+	if admissions[0] != jobs.Admitted {
+		return jobs.TaskLease{}, jobs.Errorf(jobs.CodeLeaseEnded,
+			"the lease of job %s has expired, and its slot under the limit of %s was given away; stop working on it", p.ID, p.Kind)
+	}
+	l, err := d.leases.RenewTask(ctx, ticket, ttl, done)
+	d.releaseUnused(ctx, permits, func(jobs.ID) bool { return err == nil })
+	return l, err
+}

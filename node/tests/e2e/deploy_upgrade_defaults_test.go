@@ -1,0 +1,158 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/tests/e2e/harness"
+	"workmanager/web/api"
+)
+
+// besideLastRelease starts a pair whose node b runs the last release.
+func besideLastRelease(t *testing.T, flags ...string) *pair {
+	t.Helper()
+	tier.Long(t)
+	t.Parallel()
+	p := idlePair(t, append([]string{"--workers", "0"}, flags...)...)
+	p.b.binary = buildCommit(t, lastRelease)
+	p.a.up()
+	p.b.up()
+	p.awaitRedundant()
+	return p
+}
+
+// leave stops the node, and waits until its peer is alone.
+func (s *pairNode) leave() {
+	s.p.awaitRedundant()
+	s.Stop()
+	harness.Poll(s.T, harness.SyncTimeout, "the peer is alone", func() string {
+		return strings.TrimPrefix(s.other().Status().State, api.NodeAlone)
+	})
+}
+
+// awaitStatus waits until a GET of path has the given status.
+func (s *pairNode) awaitStatus(status int, path string) {
+	s.T.Helper()
+	harness.Poll(s.T, harness.SyncTimeout, fmt.Sprint(path, " has the status ", status), func() string {
+		if r, err := s.Ask("GET", path, nil); err != nil || r.Status != status {
+			return fmt.Sprint(r, err)
+		}
+		return ""
+	})
+}
+
+// consumeAll returns the response to a consuming pull.
+func (s *pairNode) consumeAll() string {
+	s.T.Helper()
+	return string(s.Must(http.StatusOK, "POST", "/pullCompleted?consume=true&top=1000", nil).Body)
+}
+
+// Guarantee: restarts.
+func TestUpgrade_nodeWaitsForTheLastReleaseAfterAHandover(t *testing.T) {
+	p := besideLastRelease(t)
+	id := p.a.SubmitBoth("pay")
+	p.a.leave()
+	lease, _ := p.b.Take("x", "")
+	p.b.Must(http.StatusOK, "PUT", lease, strings.NewReader("paid"))
+	p.b.Stop()
+
+	p.a.up()
+	mark := filepath.Join(p.a.Dir, "handed-over")
+	harness.Poll(t, harness.SyncTimeout, "status names the mark", func() string {
+		if c := harness.Command(t, "status", "-o", "table", "--node", p.a.URL("")); !strings.Contains(c.Log.String(), mark) {
+			return c.Log.String()
+		}
+		return ""
+	})
+	p.a.Must(http.StatusServiceUnavailable, "POST", "/v1/work/x", nil)
+	p.a.Must(http.StatusOK, "GET", "/readyz", nil)
+	p.a.Submit("other", "in")
+
+	p.b.up()
+	p.equal()
+	p.a.AwaitOutput(id, "paid")
+}
+
+// Guarantee: wrong-values.
+func TestUpgrade_quarantineHoldsBackTheResultsOfTheLastRelease(t *testing.T) {
+	p := besideLastRelease(t)
+	id := p.b.Enqueue("data", 1)
+	p.b.Must(http.StatusOK, "POST", "/v1/quarantine?do=add&worker=liar", nil)
+	p.b.leave()
+	if got := p.a.consumeAll(); strings.Contains(got, id) {
+		t.Errorf("node a has delivered a result of its absent peer: %s", got)
+	}
+
+	p.b.up()
+	p.awaitRedundant()
+	if got := p.a.consumeAll(); !strings.Contains(got, id) {
+		t.Errorf("got the results %s, want %s", got, id)
+	}
+	p.equal()
+}
+
+// Guarantee: failing-jobs.
+func TestUpgrade_lastReleaseRetriesAJobWhoseInputOnlyItsPeerHasKept(t *testing.T) {
+	p := besideLastRelease(t)
+	input := fileSized("in")
+	fail := func() string {
+		id := p.a.SubmitBoth(input)
+		lease, _ := p.a.Take("x", "")
+		p.a.Must(http.StatusOK, "DELETE", lease+"?final=true&reason=broken", nil)
+		return id
+	}
+	failed := []string{fail(), fail()}
+	retry := func(at *pairNode, id string) {
+		at.Must(http.StatusOK, "POST", "/v1/jobs/"+id+"/retry", nil)
+		lease, r := at.Take("x", "")
+		if string(r.Body) != input {
+			t.Errorf("node %s has leased the job with %d bytes of input, want %d", at.label, len(r.Body), len(input))
+		}
+		at.Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
+	}
+
+	// The deadlines are local to each node, so they can be moved into the past.
+	for _, n := range p.nodes() {
+		n.leave()
+		execute(t, n.Dir, "UPDATE tasks SET due = 1 WHERE due IS NOT NULL")
+		n.up()
+	}
+	p.awaitRedundant()
+	harness.Poll(t, harness.SyncTimeout, "node b has deleted its copy", func() string {
+		return strings.Join(jobstest.Must(filepath.Glob(filepath.Join(p.b.Dir, "content", "??", "*"))), " ")
+	})
+	retry(p.b, failed[0])
+	retry(p.a, failed[1])
+	p.equal()
+}
+
+// Guarantee: full-disks.
+func TestUpgrade_lastReleaseKeepsWhatItsPeerSparesFromEarlyDeletion(t *testing.T) {
+	p := besideLastRelease(t, "--min-retention", "1s")
+	consumed := p.b.Enqueue("consumed", 1)
+	p.b.consumeAll()
+	spared := []string{failJob(p.b.Node), p.b.Enqueue("unconsumed", 1)}
+	for range 20 { // so that each sort stays below a tenth
+		p.b.Submit("open", "in")
+	}
+	p.a.leave()
+	p.a.up("--max-store-bytes", "20")
+
+	p.b.awaitStatus(http.StatusNotFound, "/v1/jobs/"+consumed)
+	later := p.b.Submit("later", "in")
+	p.b.Cancel(later)
+	for _, n := range p.nodes() {
+		n.awaitStatus(http.StatusNotFound, "/v1/jobs/"+later)
+		for _, id := range spared {
+			n.Job(id)
+		}
+	}
+	p.equal()
+}

@@ -1,0 +1,28 @@
+//go:build linux
+
+package e2e
+
+import (
+	"strconv"
+	"testing"
+
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/tests/e2e/harness"
+)
+
+func TestCelery_stoppedWorkerFollowsAcksLate(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_stops.Signals test_stops.EmbeddedWorker")
+}
+
+func TestCelery_forkedProcessesSendOverTLS(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	_, _, clients := harness.StartClosedNode(t, "alice")
+	c := clients["alice"]
+	site := newCelerySite(t, "WORKMANAGER_NODE="+c.URLs[0], "WORKMANAGER_TOKEN="+c.Token, "WORKMANAGER_CA="+c.CAFile,
+		"SITE_FORKS="+strconv.Itoa(tier.Rounds(100, 100, 1000)))
+	site.unittest("test_stops.Forks")
+}

@@ -1,0 +1,174 @@
+//go:build linux
+
+package e2e
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp/kb"
+
+	"workmanager/node/tests/e2e/harness"
+	"workmanager/web/api"
+)
+
+// An application's jobs have no runs. An operator follows them by kind, limits a kind and cancels a scheduled job.
+func TestDashboard_screensOfKinds(t *testing.T) {
+	m := newTeam(t)
+	submit := func(query, input string) string {
+		var j api.Job
+		harness.Decode(t, m.call("mara", "POST", "v1/kinds/mail/jobs?"+query, input, "Content-Type", "application/json"), &j)
+		return j.ID
+	}
+	scheduled := submit("delay=3h&name=reminder", `{"id":12345678901234567890,"b":[],"a":"<b>\\"}`)
+	m.login("operator")
+	m.says("#forecast-text", "Nothing due, 1 job delayed")
+	m.says(".tiles", "1 delayed", "Running")
+	m.says("#kinds", "mail", "idle", "1 delayed")
+	if runs := m.text("#runs"); runs != "" {
+		t.Errorf("an overview without runs has their card: %s", runs)
+	}
+
+	sent := submit("name=welcome", "{}")
+	m.open("#/kinds")
+	m.says("#kinds", "No worker offers mail")
+	m.call("operator", "PUT", m.lease("mail", "smtp-1"), `{"accepted":true}`)
+	submit("name=bounce&retries=0", "{}")
+	m.call("operator", "DELETE", m.lease("mail", "smtp-1")+"?reason="+url.QueryEscape("\x1b[1;31mno such\x1b[0m mailbox"), "")
+	submit("name=greylisted", "{}")
+	m.call("operator", "DELETE", m.lease("mail", "smtp-1")+"?reason=busy&retry_after=1h", "")
+	submit("name=slow", "{}")
+	m.call("operator", "POST", "v1/work/mail?worker=smtp-1&lease=1h", "")
+
+	m.click("mail")
+	for _, span := range []string{"24 h", "1 h"} {
+		m.click(span)
+		m.says("#completed-chart", "1 completed", map[string]string{"24 h": "per 30 min", "1 h": "per minute"}[span])
+		m.says("#failed-chart", "2 failed attempts", "1 failed jobs")
+	}
+	m.holds(time.Minute, `["#completed-chart .done", "#failed-chart .failed", "#wait-chart path.steps", "#duration-chart path.depth"].every(
+		(s) => document.querySelector(s.replace(" ", " svg ")).getBBox().width > 0)`)
+	m.says("#running", "slow", "on smtp-1")
+	m.says("#retrying", "greylisted", "busy")
+	m.says("#scheduled", "reminder", "in 3 h")
+	m.says("#failures", "no such mailbox")
+	m.says("#kind-workers", "smtp-1")
+	m.check("the causes come before the limits", `["#failures", "#retries"].every((causes) =>
+		document.querySelector(causes).offsetTop < document.querySelector("#limits").offsetTop)`)
+
+	m.fill("#rate", "often"+kb.Enter)
+	m.says("#limits .error", "often")
+	m.fill("#concurrency", "4")
+	m.holds(time.Minute, `(document.querySelector("#fair").click(), true)`)
+	m.fill("#rate", "100/1m"+kb.Enter)
+	m.says("#kind", "limited to 4 at once and 100/1m")
+	m.says("#limits", "100/1m, fair")
+	m.click("Close")
+	m.click("Pause")
+	m.fill("#ask-field", "maintenance"+kb.Enter)
+	m.says("#kind", "paused", "maintenance")
+	m.checkPage(t, "a kind")
+	m.click("Resume")
+	if all := m.all(); strings.Contains(strings.ToLower(all), "leased") {
+		t.Errorf("the page says leased for running:\n%s", all)
+	}
+
+	m.open("#/job/" + sent)
+	m.says("#output", "{\n  \"accepted\": true\n}")
+	m.open("#/job/" + scheduled)
+	m.says("#job", "scheduled", "Runs at", "in 3 h")
+	m.says("#input", "{\n  \"id\": 12345678901234567890,\n  \"b\": [],\n  \"a\": \"<b>\\\\\"\n}")
+	if here := m.text("#here"); here != "" {
+		t.Errorf("a job that names no program has a command: %s", here)
+	}
+	m.checkPage(t, "a scheduled job")
+	m.click("Cancel…")
+	m.click("Cancel 1 job")
+	m.says("#job", "cancelled")
+
+	m.login("jonas")
+	m.open("#/kind/mail")
+	m.says("#completed-chart", "0 completed")
+	m.says("#limits", "Limited to 4 at once", "Labels take turns. An operator")
+	if all := m.all(); strings.Contains(all, "greylisted") || strings.Contains(all, "Pause") {
+		t.Errorf("jonas sees what is mara's or an operator's:\n%s", all)
+	}
+}
+
+func TestDashboard_setsTheDefaultsOfAKind(t *testing.T) {
+	m := newTeam(t)
+	m.call("mara", "POST", "v1/kinds/mail/jobs", "")
+	m.call("operator", "PUT", "v1/kinds/mail/limit", `{"concurrency":4,"default_max_backoff":"10m","default_timeout":90}`, "Content-Type", "application/json")
+	m.login("operator")
+	m.open("#/kind/mail")
+	m.holds(time.Minute, `document.querySelector("#default_timeout")?.value === "90s"`)
+
+	m.fill("#default_retries", "101"+kb.Enter)
+	m.says("#limits .error", "101 is not from 0 to 100")
+
+	m.fill("#default_retries", "0")
+	m.fill("#default_timeout", " "+kb.Enter)
+	m.says("body", "The limit and the defaults are saved.")
+	m.checkPage(t, "a kind with defaults")
+	got := strings.TrimSpace(string(m.call("mara", "GET", "v1/kinds/mail/limit", "").Body))
+	if want := `{"concurrency":4,"default_retries":0,"default_max_backoff":"10m"}`; got != want {
+		t.Errorf("got the limit %s, want %s", got, want)
+	}
+
+	m.login("mara")
+	m.open("#/kind/mail")
+	m.says("#limits", "Default retries: 0. Default max backoff: 10m. An operator")
+}
+
+func TestDashboard_retriesGroupsAndSchedules(t *testing.T) {
+	m := newTeam(t)
+	var first api.Job
+	harness.Decode(t, m.call("mara", "POST", "v1/kinds/hook/jobs?group=acct-7&retries=10", `{"event":"<b>paid</b>"}`), &first)
+	m.call("mara", "POST", "v1/kinds/hook/jobs?group=acct-7", "second event")
+	m.call("mara", "PUT", "v1/schedules/nightly", `{"cron":"30 2 1 1 *","zone":"Europe/Berlin","kind":"hook"}`, "Content-Type", "application/json")
+	for i := range 7 {
+		if i > 0 {
+			m.call("mara", "POST", "v1/jobs/"+first.ID+"/reschedule", "")
+		}
+		m.call("operator", "DELETE", m.lease("hook", "w1")+"?reason=refused&retry_after=1h", "")
+	}
+
+	m.login("mara")
+	m.says("#forecast", "hook: 1 job retrying after 7 failed attempts")
+	m.says("#forecast.warn #forecast-text", "Nothing due, 1 job retrying.")
+	m.says(".tiles a[href$=retrying] strong", "1")
+	m.open("#/machines")
+	m.says("#forecast.warn", "1 job retrying")
+	m.says("#offers", "w1")
+	m.lacks("#main", "hash", "Hash", "fleet", "Fleet")
+	m.open("#/kind/hook")
+	m.says("#kind", "retrying", "2 delayed (1 job retrying after 7 failed attempts)")
+	m.says(".tiles", "2 delayed")
+	m.says("#failed-chart", "7 failed attempts", "0 failed jobs")
+	m.says("#retrying", `{"event":"<b>paid</b>"}`, "refused")
+	m.says("#held", "second event", "group acct-7")
+	m.says("#schedules", "nightly", "30 2 1 1 *", "Europe/Berlin")
+	m.checkPage(t, "a kind with retries, groups and a schedule")
+	m.open("#/jobs")
+	m.says("#list", `{"event":"<b>paid</b>"}`, "acct-7", "held")
+	m.open("#/job/" + first.ID)
+	m.says("#job", "The last attempt failed", "Last error: refused", "acct-7")
+	m.says("#attempts", "refused", "worker w1")
+	m.lacks("#job", "w1", "reschedule")
+	m.click("Run now")
+	m.says("#job", "queued")
+
+	replaced := m.submitJob("mara", "index", "group=page-1&unique=true&delay=1h", "{}")
+	m.submitJob("mara", "index", "group=page-1&unique=true&delay=1h", "{}")
+	m.open("#/job/" + replaced)
+	m.says("#job", "cancelled", "Replaced by a later job.")
+
+	m.login("jonas")
+	m.open("#/kind/hook")
+	m.says("#failed-chart", "0 failed attempts")
+	if all := m.all(); strings.Contains(all, "acct-7") || strings.Contains(all, "nightly") {
+		t.Errorf("jonas sees what is mara's:\n%s", all)
+	}
+}

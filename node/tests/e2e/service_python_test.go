@@ -1,0 +1,47 @@
+//go:build linux
+
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"testing"
+
+	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
+	"workmanager/node/tests/e2e/harness"
+)
+
+// TestClients_python runs the tests of gathered submits, headers, contexts, logging, asyncio, signals, forks and FakeClient.
+func TestClients_python(t *testing.T) {
+	tier.Long(t)
+	runPythonTests(t, "python3", "client_test.py")
+}
+
+// TestClients_pythonAsync runs the tests of the awaitable calls, values, exception groups and durations.
+func TestClients_pythonAsync(t *testing.T) {
+	tier.Long(t)
+	runPythonTests(t, "python3", "client_async.py")
+}
+
+// TestClients_pythonPurge runs the tests of purge, count and the submits of a purged or cancelled job.
+func TestClients_pythonPurge(t *testing.T) {
+	tier.Long(t)
+	runPythonTests(t, "python3", "client_purge.py")
+}
+
+func TestClients_cancelledWorkAsyncReleasesItsJobs(t *testing.T) {
+	tier.Long(t)
+	runPythonTests(t, needTool(t, "WORKMANAGER_E2E_FASTAPI"), "client_cancel.py")
+}
+
+func runPythonTests(t *testing.T, python, script string) {
+	t.Parallel()
+	harness.Need(t, false, python)
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	cmd := exec.CommandContext(t.Context(), python, "-B", "testdata/clients/"+script)
+	cmd.Env = append(os.Environ(), "WORKMANAGER_NODE="+n.URL(""), "PYTHONPATH="+jobstest.Path("web/clients"))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}

@@ -1,0 +1,42 @@
+// Helpers for the tests of the JavaScript client.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import http from "node:http";
+import { buffer } from "node:stream/consumers";
+import { Client } from "../../../../../web/clients/workmanager.mjs";
+
+export const node = process.env.WORKMANAGER_NODE;
+assert.ok(node, "WORKMANAGER_NODE is not set");
+
+export const isBatch = (request) => request.url.startsWith("/v1/jobs/batch");
+export const times = (count, action) => Promise.all(Array.from({ length: count }, (_, i) => action(i)));
+
+/** Starts a proxy that records requests. It forwards those for which intercept returns a false value, and drops the response header omit. */
+export async function startProxy(t, { intercept, omit } = {}) {
+  const requests = [];
+  const server = http.createServer(async (incoming, response) => {
+    const { url, method, headers } = incoming;
+    const request = { url, headers, body: await buffer(incoming) };
+    requests.push(request);
+    if (await intercept?.(request, response)) return;
+    const [reply] = await once(http.request(node + url, { method, headers }).end(request.body), "response");
+    delete reply.headers[omit];
+    reply.pipe(response.writeHead(reply.statusCode, reply.headers));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const url = `http://127.0.0.1:${server.address().port}`;
+  return { url, requests, queue: new Client({ nodes: url, warn() {} }) };
+}
+
+export function startWorker(t, queue, handlers, options) {
+  const stop = new AbortController();
+  const working = queue.work(handlers, { signal: stop.signal, signals: false, shutdownTimeout: 0, ...options });
+  const stopWorker = () => {
+    stop.abort();
+    return working;
+  };
+  t.after(stopWorker);
+  return stopWorker;
+}
