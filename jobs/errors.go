@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Code classifies an error for the caller. Codes are stable: clients compare codes, and package web
+// Code classifies an error for the caller. Codes are stable: clients compare codes, and package server
 // maps codes to HTTP statuses.
 type Code string
 

@@ -18,7 +18,7 @@ import (
 	"workmanager/jobs/store"
 	"workmanager/node/service/fleet"
 	"workmanager/node/service/keys"
-	"workmanager/web/auth"
+	"workmanager/web/server/auth"
 )
 
 // Config holds the settings of a node. The zero value is not usable; start from Default. A field's

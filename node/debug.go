@@ -8,7 +8,7 @@ import (
 	"net/http/pprof"
 	"time"
 
-	"workmanager/web/auth"
+	"workmanager/web/server/auth"
 )
 
 // debugServer serves profiles of this process without authentication, and so listens on loopback

@@ -25,8 +25,8 @@ import (
 	"workmanager/node/service/status"
 	peersync "workmanager/sync"
 	"workmanager/sync/gossip"
-	"workmanager/web"
-	"workmanager/web/auth"
+	"workmanager/web/server"
+	"workmanager/web/server/auth"
 )
 
 // Parts are a node's external dependencies. The zero value uses the real clock and discards the log.
@@ -69,7 +69,7 @@ type Node struct {
 	pair          *peersync.Engine
 	handover      *handoverMark
 	fleet         *fleet.Manager // nil without a fleet
-	api           *web.Server
+	api           *server.Server
 	server        *http.Server
 	listener      net.Listener
 	keys          *keys.Keys // nil without authentication
@@ -276,13 +276,13 @@ func (n *Node) Handler() http.Handler { return n.api }
 // GossipAddr returns the address that the peer joins, "" if there is none.
 func (n *Node) GossipAddr() string { return n.pair.GossipAddr() }
 
-// apiTasks implements web.Tasks.
+// apiTasks implements server.Tasks.
 type apiTasks struct {
 	*programjobs.Dispatcher
 	*programjobs.Blobs
 }
 
-// apiRegistry implements web.Registry and web.Limiter.
+// apiRegistry implements server.Registry and server.Limiter.
 type apiRegistry struct {
 	*programjobs.Catalog
 	*programjobs.Registrar
@@ -294,7 +294,7 @@ type fleetTasks struct {
 	*programjobs.Workers
 }
 
-// quarantine implements web.Quarantine for the workers of both hash jobs and program jobs.
+// quarantine implements server.Quarantine for the workers of both hash jobs and program jobs.
 type quarantine struct {
 	*hashjobs.Queue
 	workers *programjobs.Workers

@@ -13,8 +13,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
+	"workmanager/web/api/wire"
 	"workmanager/web/client"
-	"workmanager/web/wire"
 )
 
 func TestReport_usageIsListedAndSortedAtBothNodes(t *testing.T) {

@@ -1,3 +1,5 @@
+// Package web embeds the files that a node serves: the dashboard (assets), the manual (docs), the Python and JavaScript
+// clients, and the API's contract (openapi.yaml). Package server has the routes and their handlers.
 package web
 
 import (

@@ -100,7 +100,7 @@ type Exit struct {
 const TerminalFailure = "the program tried to use the terminal (/dev/tty), which jobs cannot do; run it without prompts"
 
 // Failure returns why the program failed, or "" on success. The reason is stored with the job, and
-// packages exec, runner and web/wire parse its prefix.
+// packages exec, runner and web/api/wire parse its prefix.
 func (e Exit) Failure() string {
 	switch {
 	case e.Limit != "":

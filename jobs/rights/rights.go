@@ -1,6 +1,6 @@
 // Package rights defines the one context value that identifies the caller and its permissions.
 //
-// The API's authentication layer sets the value, and package web refuses a request without it. Below web, a context
+// The API's authentication layer sets the value, and package server refuses a request without it. Below the server, a context
 // without the value is an operator's: it owns nothing and can read every job. Most code reads the value
 // through the functions of package jobs, such as OwnerOf and Sees, or through auth.CallerOf.
 package rights

@@ -12,7 +12,7 @@ import (
 	"workmanager/node/cli/internal/run"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/worker"
-	"workmanager/web/handlerwire"
+	"workmanager/web/api/handlerwire"
 )
 
 // testPrefix is the prefix of variables that only the end-to-end tests read.

@@ -18,8 +18,8 @@ import (
 	"workmanager/jobs/hash/hashworker"
 	"workmanager/node/internal/exec"
 	"workmanager/node/worker/handler"
+	"workmanager/web/api/handlerwire"
 	"workmanager/web/client"
-	"workmanager/web/handlerwire"
 )
 
 // Handlers describes the handler processes of a worker that a user has started.

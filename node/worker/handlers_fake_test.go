@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"workmanager/web/handlerwire"
+	"workmanager/web/api/handlerwire"
 )
 
 // fakeArgument makes the test binary a handler process of the kinds a and b. A job's first argument says what

@@ -20,7 +20,7 @@ import (
 	"workmanager/node/internal/exec"
 	"workmanager/node/worker/handler"
 	"workmanager/web/client"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 // These environment variables identify the job that a program is running.

@@ -13,7 +13,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hash/hashworker"
 	"workmanager/web/client"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 
 	"workmanager/jobs/lib/ctxtime"
 )

@@ -20,7 +20,7 @@ import (
 	"workmanager/node/internal/exec/slotdir"
 	"workmanager/node/worker/handler"
 	"workmanager/web/client"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"workmanager/jobs/lib/ctxtime"
 	"workmanager/node/internal/exec"
 	"workmanager/web/client"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 const (

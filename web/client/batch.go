@@ -18,7 +18,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 // Submission is one job of a batch.

@@ -22,7 +22,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/lib/ctxtime"
 	"workmanager/web/api"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 // Version is the number of the release that this package belongs to.

@@ -6,7 +6,7 @@ import (
 	"encoding/pem"
 	"os"
 
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 // FromEnv returns a Client with the settings that the command line and the other clients read, and that a handler process

@@ -18,8 +18,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
+	"workmanager/web/api/handlerwire"
 	"workmanager/web/client"
-	"workmanager/web/handlerwire"
 )
 
 const followUpJobID = "01900000-0000-7000-8000-000000000001"

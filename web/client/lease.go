@@ -15,7 +15,7 @@ import (
 	"workmanager/jobs/joberr"
 	"workmanager/jobs/lib/ctxtime"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 // Lease is a time-limited right to execute a program job, which the caller renews with Keep and ends

@@ -15,7 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 // The methods with Own in their names serve a client that executes its own jobs, such as "workmanager run".

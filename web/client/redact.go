@@ -3,7 +3,7 @@ package client
 import (
 	"strings"
 
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 func redactURL(s string) string { return workloop.RedactURL(s) }

@@ -17,7 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 // request describes one call, independent of nodes and retries.

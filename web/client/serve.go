@@ -15,7 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/lib/ctxtime"
 	"workmanager/web/api"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/web/handlerwire"
+	"workmanager/web/api/handlerwire"
 )
 
 // progressInterval is the time between a job's progress frames.

@@ -15,8 +15,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/web/api/handlerwire"
 	"workmanager/web/client"
-	"workmanager/web/handlerwire"
 )
 
 // actOnName is a handler that does what the job's name says.

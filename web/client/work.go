@@ -20,7 +20,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/joberr"
 	"workmanager/web/api"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 // WorkOptions configures how a worker leases jobs. The zero value is valid.

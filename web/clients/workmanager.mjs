@@ -1433,7 +1433,7 @@ function objectWith(name) {
  */
 
 /**
- * Returns the addresses in a text. It follows SplitURLs in web/workloop/urls.go.
+ * Returns the addresses in a text. It follows SplitURLs in web/client/workloop/urls.go.
  * @param {string | undefined} nodes
  */
 function splitNodes(nodes) {

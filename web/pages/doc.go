@@ -11,6 +11,6 @@
 //	report.go      the HTML file of "workmanager run --report"; report.html is its template
 //
 // The content is in the parent directory: web/assets has the dashboard, web/docs the manual and
-// web/clients the clients. web/embed.go lists the embedded files, and web/routes.go has the paths.
-// The tests are in package web.
+// web/clients the clients. web/embed.go lists the embedded files, and web/server/routes.go has the paths.
+// The tests are in package server.
 package pages

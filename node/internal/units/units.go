@@ -15,7 +15,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"workmanager/jobs/lib/lazyregexp"
-	"workmanager/web/timetext"
+	"workmanager/web/api/timetext"
 )
 
 var (

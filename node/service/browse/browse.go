@@ -14,7 +14,7 @@ import (
 	"workmanager/node/service/programjobs"
 	peersync "workmanager/sync"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 // sampleSize is the number of recent jobs from which durations and probable causes of failures are derived.
@@ -40,7 +40,7 @@ type Config struct {
 	CorePrice func() float64
 }
 
-// Browser implements web.Browser. It is safe for concurrent use.
+// Browser implements server.Browser. It is safe for concurrent use.
 //
 // Each exported method that takes a filter first restricts it to the caller's jobs, with [jobs.Filter.For], and reads
 // nothing if no job can match. The other methods trust their filter.
@@ -65,7 +65,7 @@ func (b *Browser) Queries() map[string]peersync.QueryHandler {
 	return map[string]peersync.QueryHandler{actionTopic: b.serveAction, logTopic: b.serveLog}
 }
 
-// Admit waits for a slot in which to list or count jobs. See web.Browser.
+// Admit waits for a slot in which to list or count jobs. See server.Browser.
 func (b *Browser) Admit(ctx context.Context, cost jobs.ReadCost) (release func(), _ error) {
 	return b.Store.Browser.Admit(ctx, cost)
 }
@@ -97,7 +97,7 @@ func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error
 	return t, err
 }
 
-// MayHaveNames looks up names among the caller's jobs of a kind. See web.Browser.
+// MayHaveNames looks up names among the caller's jobs of a kind. See server.Browser.
 func (b *Browser) MayHaveNames(ctx context.Context, kind string, names []string) ([]bool, error) {
 	if jobs.Reserved(kind) { // its rows are not jobs
 		return make([]bool, len(names)), nil

@@ -25,9 +25,9 @@ import (
 	"workmanager/node/service/programjobs"
 	"workmanager/node/service/programjobs/programjobstest"
 	peersync "workmanager/sync"
-	"workmanager/web"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
+	"workmanager/web/server"
 )
 
 // filterModel serves a fixture through the real handler, and predicts the responses from a slice of all jobs.
@@ -40,7 +40,7 @@ type filterModel struct {
 
 func newFilterModel(t *testing.T, rng *rand.Rand) *filterModel {
 	f := newFixture(t)
-	handler := web.New(web.Config{Reader: f.Queue, Browser: f.Browser, Pair: f.Commit.Pair, Node: "a", Limits: jobs.DefaultLimits()})
+	handler := server.New(server.Config{Reader: f.Queue, Browser: f.Browser, Pair: f.Commit.Pair, Node: "a", Limits: jobs.DefaultLimits()})
 	return &filterModel{fixture: f, handler: handler, rng: rng}
 }
 

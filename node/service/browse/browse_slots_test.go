@@ -10,7 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
-	"workmanager/web"
+	"workmanager/web/server"
 )
 
 // holdSlots queues many requests that never end, until release is called.
@@ -36,7 +36,7 @@ func (m *filterModel) serve(ctx context.Context, request string) <-chan bool {
 			r = httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/jobs/actions", strings.NewReader(request))
 			r.Header.Set("Content-Type", "application/json")
 		default:
-			_, err := m.handler.(*web.Server).Queries()["jobs"](ctx, request)
+			_, err := m.handler.(*server.Server).Queries()["jobs"](ctx, request)
 			done <- err == nil
 			return
 		}

@@ -6,7 +6,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 // maxPageOutputs bounds the bytes of the outputs in one api.EndedJobs.

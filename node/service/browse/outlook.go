@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs/store"
 	"workmanager/node/service/programjobs"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 // addForecast fills in k with what the kind's open jobs wait for, and when they will be done. f selects the jobs of k,

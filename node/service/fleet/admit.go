@@ -13,7 +13,7 @@ import (
 	"workmanager/ec2/awscloud"
 	"workmanager/jobs"
 	"workmanager/node/service/keys"
-	"workmanager/web"
+	"workmanager/web/server"
 )
 
 const (
@@ -37,9 +37,9 @@ type admission struct {
 	admitted map[string]bool // instances that have passed checkShutdownBehavior
 }
 
-var _ web.Instances = (*admission)(nil)
+var _ server.Instances = (*admission)(nil)
 
-// Admit returns a credential for the worker on an instance. See web.Instances.
+// Admit returns a credential for the worker on an instance. See server.Instances.
 func (a *admission) Admit(ctx context.Context, instance string, slot int, from netip.Addr) (string, time.Time, error) {
 	if err := a.checkOwned(instance, slot, from); err != nil {
 		a.log.Debug("instance rejected", "instance", instance, "from", from, "err", err)

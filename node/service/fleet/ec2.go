@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// programPath and healthPath are routes of package web for instances.
+	// programPath and healthPath are routes of package server for instances.
 	programPath, healthPath = "/worker/binary/", "/healthz"
 	// instanceIdle is how long the worker on an idle instance waits for a command from a node's fleet scheduler before
 	// it exits. instanceCutoff is how long the worker tries to reach a node before it exits.

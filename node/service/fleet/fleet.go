@@ -22,8 +22,8 @@ import (
 	"workmanager/jobs/store"
 	"workmanager/node/service/keys"
 	peersync "workmanager/sync"
-	"workmanager/web"
 	"workmanager/web/api"
+	"workmanager/web/server"
 )
 
 const (
@@ -84,7 +84,7 @@ type Manager struct {
 	warned     bool      // the warning that the peer has no fleet was logged
 }
 
-var _ web.Fleet = (*Manager)(nil)
+var _ server.Fleet = (*Manager)(nil)
 
 // ErrNoKeys is returned for a fleet on EC2 if the node has no keys.
 var ErrNoKeys = errors.New("--fleet ec2 needs --keys: instances reach the nodes over TLS, and authenticate with a credential that a key of the pair signs; run 'workmanager init'")
@@ -111,7 +111,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 }
 
 // Instances returns the authenticator for workers on EC2 instances, or nil for other fleets.
-func (m *Manager) Instances() web.Instances {
+func (m *Manager) Instances() server.Instances {
 	if m == nil || m.admission == nil {
 		return nil
 	}
@@ -318,7 +318,7 @@ func (m *Manager) Shared() []byte {
 	return nil
 }
 
-// Fleet returns the instances and the last decisions. See web.Fleet.
+// Fleet returns the instances and the last decisions. See server.Fleet.
 func (m *Manager) Fleet(context.Context) (api.FleetStatus, error) {
 	return m.status(maxShownDecisions), nil
 }
@@ -372,7 +372,7 @@ func (m *Manager) notStartedError() error {
 	return jobs.Errorf(jobs.CodeUnavailable, "the fleet has not started: %s", why).Retry(time.Second)
 }
 
-// Order executes an operator's command for the fleet. See web.Fleet.
+// Order executes an operator's command for the fleet. See server.Fleet.
 func (m *Manager) Order(_ context.Context, do, instance string) error {
 	s := m.scheduler.Load()
 	if s == nil {

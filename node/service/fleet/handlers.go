@@ -28,7 +28,7 @@ func (m *Manager) ReportHandlers(worker string, versions []api.HandlerVersion) {
 	s.ReportHandlers(worker, report)
 }
 
-// AwaitRollout returns the state of a rollout. See web.Fleet.
+// AwaitRollout returns the state of a rollout. See server.Fleet.
 func (m *Manager) AwaitRollout(ctx context.Context, registration jobs.ID, caller string) (*api.Rollout, error) {
 	s := m.scheduler.Load()
 	if s == nil {

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/web"
+	"workmanager/web/server"
 )
 
 // selfPath is the running program, even if the file was replaced.
@@ -92,19 +92,19 @@ func (p *Programs) Close() error {
 	return errors.Join(errs...)
 }
 
-// Program returns the program for an architecture. See web.Programs.
-func (p *Programs) Program(arch string) (web.Program, error) {
+// Program returns the program for an architecture. See server.Programs.
+func (p *Programs) Program(arch string) (server.Program, error) {
 	x := p.byArch[arch]
 	if x == nil {
-		return web.Program{}, jobs.Errorf(jobs.CodeNoRoute, "%s", p.missingBinaryMessage(arch))
+		return server.Program{}, jobs.Errorf(jobs.CodeNoRoute, "%s", p.missingBinaryMessage(arch))
 	}
 	if err := x.hash(); err != nil {
-		return web.Program{}, err
+		return server.Program{}, err
 	}
 	if fi, err := x.file.Stat(); err != nil || fi.Size() != x.size || !fi.ModTime().Equal(x.modTime) {
-		return web.Program{}, jobs.Errorf(jobs.CodeUnavailable, "%s has changed since this node hashed it: restart the node", filepath.Base(x.name))
+		return server.Program{}, jobs.Errorf(jobs.CodeUnavailable, "%s has changed since this node hashed it: restart the node", filepath.Base(x.name))
 	}
-	return web.Program{ReaderAt: x.file, Size: x.size, SHA256: x.sha256}, nil
+	return server.Program{ReaderAt: x.file, Size: x.size, SHA256: x.sha256}, nil
 }
 
 // hash hashes the file on first use, in about 0.1 s.

@@ -24,7 +24,7 @@ type canceller struct {
 	predatesQuarantine func(time.Time) bool     // see verify.Verifier.PredatesQuarantine
 }
 
-// Cancel cancels jobs, and with purge also erases the data. See web.Queue.
+// Cancel cancels jobs, and with purge also erases the data. See server.Queue.
 func (c *canceller) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack jobs.Ack) ([]jobs.Outcome, error) {
 	if err := c.CheckCancel(ctx, ids, purge); err != nil {
 		return nil, err

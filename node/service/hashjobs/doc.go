@@ -1,11 +1,11 @@
 // Package hashjobs enqueues and leases hash jobs. Despite its name, it also reads, cancels and retries program jobs.
 // Writes go through package commit, which package programjobs uses too.
 //
-//	client ─▶ web ─▶ Queue ─▶ jobs/store (SQLite, one writer)
-//	                  │  ▲
-//	        hashlease │  │ reports
-//	                  ▼  │
-//	                 workers
+//	client ─▶ server ─▶ Queue ─▶ jobs/store (SQLite, one writer)
+//	                     │  ▲
+//	           hashlease │  │ reports
+//	                     ▼  │
+//	                    workers
 //
 // A job's home is the node that may lease it, and its row is its stored, replicated state. The lease table
 // (package hashlease) holds the first open hash jobs of this node in memory, with their leases. The window bounds

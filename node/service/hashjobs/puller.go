@@ -12,7 +12,7 @@ import (
 	"workmanager/node/service/commit"
 	"workmanager/node/service/pull"
 	peersync "workmanager/sync"
-	"workmanager/web"
+	"workmanager/web/server"
 )
 
 // puller delivers the results of hash jobs. A consuming pull returns each result to only one caller, whichever node it
@@ -26,12 +26,12 @@ type puller struct {
 
 // HandOut serves a consuming pull. It returns the oldest results of both nodes that are not yet pulled. Repeating a
 // key returns the same results at both nodes. See package pull for why no result is lost.
-func (p *puller) HandOut(ctx context.Context, top int, key string) (web.HandOut, error) {
+func (p *puller) HandOut(ctx context.Context, top int, key string) (server.HandOut, error) {
 	endDecision := p.pair.BeginDecision()
 	h, err := p.beginPull(ctx, top, key)
 	if err != nil {
 		endDecision()
-		return web.HandOut{}, err
+		return server.HandOut{}, err
 	}
 
 	settle := func(written bool) {
@@ -42,7 +42,7 @@ func (p *puller) HandOut(ctx context.Context, top int, key string) (web.HandOut,
 	if p.pair.Paired() {
 		results = withoutRepeats(results)
 	}
-	return web.HandOut{Results: results, Durability: h.Durability, Settle: settle}, nil
+	return server.HandOut{Results: results, Durability: h.Durability, Settle: settle}, nil
 }
 
 // withoutRepeats returns the first result of each job. If both nodes have computed a job, each counts as its home until
@@ -63,17 +63,17 @@ func withoutRepeats(results []jobs.Result) []jobs.Result {
 }
 
 // beginPull reserves the results of a consuming pull.
-func (p *puller) beginPull(ctx context.Context, top int, key string) (web.HandOut, error) {
+func (p *puller) beginPull(ctx context.Context, top int, key string) (server.HandOut, error) {
 	if p.isStopping() && p.pair.Paired() { // the peer might not learn of the marks
-		return web.HandOut{}, commit.ErrStopping
+		return server.HandOut{}, commit.ErrStopping
 	}
 	if err := p.pair.CheckWritable(ctx); err != nil {
-		return web.HandOut{}, err
+		return server.HandOut{}, err
 	}
 
 	referred, err := p.referPull(ctx, pullQuery{Top: top, Consume: true, Key: key})
 	if err != nil {
-		return web.HandOut{}, err
+		return server.HandOut{}, err
 	}
 	if referred != nil {
 		return p.handOut(ctx, p.pulls.Resume(*referred, key)), nil
@@ -81,13 +81,13 @@ func (p *puller) beginPull(ctx context.Context, top int, key string) (web.HandOu
 
 	a, err := p.pulls.Begin(ctx, top, key)
 	if err != nil {
-		return web.HandOut{}, err
+		return server.HandOut{}, err
 	}
 	return p.handOut(ctx, a), nil
 }
 
-func (p *puller) handOut(ctx context.Context, a *pull.Answer) web.HandOut {
-	return web.HandOut{Results: a.Results, Durability: a.Durability, Settle: p.reserveUntilDelivered(ctx, a)}
+func (p *puller) handOut(ctx context.Context, a *pull.Answer) server.HandOut {
+	return server.HandOut{Results: a.Results, Durability: a.Durability, Settle: p.reserveUntilDelivered(ctx, a)}
 }
 
 // reserveUntilDelivered keeps the results of a response reserved until the returned function is called.

@@ -160,7 +160,7 @@ func (q *Queue) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, write fu
 	return q.commit.Write(ctx, ids, ack, write)
 }
 
-// Orders returns the orders to send in the response to a worker. See web.Leaser.
+// Orders returns the orders to send in the response to a worker. See server.Leaser.
 func (q *Queue) Orders(w jobs.Worker) jobs.Orders { return q.roster.TakeOrders(w) }
 
 // Barred reports whether a remote worker is draining or quarantined.
@@ -169,7 +169,7 @@ func (q *Queue) Barred(name string) bool { return q.roster.IsBarred(name) }
 func (q *Queue) IsQuarantined(name string) bool { return q.roster.IsQuarantined(name) }
 
 // Nodes returns the known API addresses of both nodes, and whether the two are
-// disconnected. See web.Leaser.
+// disconnected. See server.Leaser.
 func (q *Queue) Nodes() (urls []string, apart bool) {
 	for _, addr := range []string{q.advertise, q.pair.Peer().API} {
 		if addr != "" && addr[0] != ':' {

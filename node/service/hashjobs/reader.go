@@ -20,7 +20,7 @@ type reader struct {
 	watch watch
 }
 
-// Job returns a job, waiting up to wait for the job to end. See web.Reader.
+// Job returns a job, waiting up to wait for the job to end. See server.Reader.
 func (r *reader) Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error) {
 	if wait <= 0 {
 		return r.readJob(ctx, id)
@@ -51,7 +51,7 @@ func (r *reader) Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.
 const replicationPoll = 20 * time.Millisecond
 
 // JobReplicated returns a job, waiting up to wait for the job to be on both disks. A node without a
-// peer does not wait. See web.Reader.
+// peer does not wait. See server.Reader.
 func (r *reader) JobReplicated(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error) {
 	v, err := r.readJob(ctx, id)
 	if err != nil || v.Durability.Both || wait <= 0 || !r.pair.Paired() {
@@ -163,7 +163,7 @@ func (r *reader) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, err
 	return jobs.List{Jobs: views, Cursor: next, More: more, Apart: r.pair.Missing()}, nil
 }
 
-// Results returns the results after a cursor. See web.Reader.
+// Results returns the results after a cursor. See server.Reader.
 func (r *reader) Results(ctx context.Context, query jobs.ResultsQuery) (page jobs.Results, err error) {
 	query.Owner = jobs.ViewOf(ctx)
 	err = r.pollResults(ctx, query, func() (bool, error) {
@@ -175,7 +175,7 @@ func (r *reader) Results(ctx context.Context, query jobs.ResultsQuery) (page job
 	return page, err
 }
 
-// Ended returns the program jobs that have ended after a cursor. See web.Reader.
+// Ended returns the program jobs that have ended after a cursor. See server.Reader.
 func (r *reader) Ended(ctx context.Context, query jobs.ResultsQuery) (jobs.EndedPage, error) {
 	query.Owner = jobs.ViewOf(ctx)
 	var rows []jobs.Row

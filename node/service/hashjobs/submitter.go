@@ -26,7 +26,7 @@ func (s *submitter) EnqueueOne(ctx context.Context, j jobs.Job, ack jobs.Ack) ([
 	return s.enqueue(ctx, []jobs.Job{j}, ack, func(jobs.Job) jobs.Job { return prepared })
 }
 
-// Enqueue makes the jobs durable. See web.Queue.
+// Enqueue makes the jobs durable. See server.Queue.
 func (s *submitter) Enqueue(ctx context.Context, batch []jobs.Job, ack jobs.Ack) ([]jobs.Outcome, error) {
 	return s.enqueue(ctx, batch, ack, s.withCachedProgress)
 }

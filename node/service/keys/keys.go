@@ -6,7 +6,7 @@
 // a new file is invalid, the node logs a warning and keeps the previous version. Tokens are stored as their
 // SHA-256: they are 256 random bits, so a slower hash is not needed.
 //
-// Authorization is the job of the route table in package web.
+// Authorization is the job of the route table in package server.
 package keys
 
 import (

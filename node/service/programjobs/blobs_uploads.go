@@ -48,13 +48,13 @@ func asUpload(u *store.Upload, err error) (jobs.Upload, error) {
 	return u, nil
 }
 
-// Keep retains an upload for the sender's later jobs. See web.Tasks.
+// Keep retains an upload for the sender's later jobs. See server.Tasks.
 func (b *Blobs) Keep(ctx context.Context, u jobs.Upload) error {
 	return b.blobs.KeepUpload(ctx, jobs.OwnerOf(ctx), u.(*store.Upload))
 }
 
 // Hold returns a blob for the caller's job to refer to. A blob uploaded to the peer is copied
-// first, and so is durable here before the job is. See web.Tasks.
+// first, and so is durable here before the job is. See server.Tasks.
 func (b *Blobs) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
 	u, localErr := b.blobs.HoldContent(ctx, jobs.OwnerOf(ctx), sum)
 	if localErr == nil {

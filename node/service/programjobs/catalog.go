@@ -47,7 +47,7 @@ func (c *Catalog) LimitSettings(ctx context.Context) ([]jobs.KindLimit, error) {
 	return c.registry.LimitSettings(ctx)
 }
 
-// Allows returns an error if a new job has a reserved kind, or conflicts with the registered programs. See web.Registry.
+// Allows returns an error if a new job has a reserved kind, or conflicts with the registered programs. See server.Registry.
 func (c *Catalog) Allows(ctx context.Context, o *jobs.Order) error {
 	if o.Action.Kind == jobs.ChainKind {
 		return jobs.Invalid("body", "kind", "value_error.const", "%s stands for hash jobs in filters and pauses; choose another kind", jobs.ChainKind)

@@ -63,7 +63,7 @@ func (c *Catalog) HandlerProblem(p *jobs.Program) string {
 	return ""
 }
 
-// HandlerPrograms returns the versions that the fleet's worker of ctx must run. See web.Registry.
+// HandlerPrograms returns the versions that the fleet's worker of ctx must run. See server.Registry.
 func (c *Catalog) HandlerPrograms(ctx context.Context) (jobs.Programs, error) {
 	if err := c.pair.Behind(); err != nil { // the peer may have removed a version
 		return nil, err
@@ -75,14 +75,14 @@ func (c *Catalog) HandlerPrograms(ctx context.Context) (jobs.Programs, error) {
 	return slices.DeleteFunc(all.Handlers(), func(p jobs.Program) bool { return c.HandlerProblem(&p) != "" }), nil
 }
 
-// IsRemoved reports whether a registration was removed. See web.Registry. One that has failed for lack of its files
+// IsRemoved reports whether a registration was removed. See server.Registry. One that has failed for lack of its files
 // does not count, since the peer's row may still reopen it, and a worker never runs a removed version again.
 func (c *Catalog) IsRemoved(ctx context.Context, registration jobs.ID) (bool, error) {
 	j, _, err := c.registry.Job(ctx, registration)
 	return j.Kind == jobs.ProgramKind && j.Rank == jobs.Cancelled, err
 }
 
-// HandlerFile opens a file of a version of a handler program. See web.Registry.
+// HandlerFile opens a file of a version of a handler program. See server.Registry.
 func (c *Catalog) HandlerFile(ctx context.Context, kind string, sum jobs.Value) (jobs.File, error) {
 	all, err := c.Programs(ctx)
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 // upcomingSlotCount is the number of upcoming slots (scheduled times) in a schedule's status.
 const upcomingSlotCount = 3
 
-// Cron stores schedules and submits their jobs. It implements web.Scheduler, and is safe for concurrent use.
+// Cron stores schedules and submits their jobs. It implements server.Scheduler, and is safe for concurrent use.
 type Cron struct {
 	catalog  *Catalog
 	blobs    *Blobs

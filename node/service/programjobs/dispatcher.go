@@ -74,7 +74,7 @@ func newDispatcher(cfg *Config, catalog *Catalog, workers *Workers, peer *peerVi
 	return d
 }
 
-// Submit applies the defaults of their kinds to the jobs, and makes them durable. See web.Tasks.
+// Submit applies the defaults of their kinds to the jobs, and makes them durable. See server.Tasks.
 func (d *Dispatcher) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
 	settings, err := d.registry.LimitSettings(ctx)
 	if err != nil {

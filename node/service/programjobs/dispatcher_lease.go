@@ -178,7 +178,7 @@ func (d *Dispatcher) LeaseJob(ctx context.Context, id jobs.ID, worker string, tt
 	return out[0], nil
 }
 
-// Leased returns the job of a ticket, the signed token of a lease. See web.Tasks.
+// Leased returns the job of a ticket, the signed token of a lease. See server.Tasks.
 func (d *Dispatcher) Leased(ctx context.Context, ticket string) (jobs.TaskLease, error) {
 	l, err := d.CurrentLease(ctx, ticket)
 	if err != nil || !jobs.Enrolled(ctx) {
@@ -191,7 +191,7 @@ func (d *Dispatcher) Leased(ctx context.Context, ticket string) (jobs.TaskLease,
 	return l, d.confirmRefusal(ctx, ticket, err)
 }
 
-// CurrentLease is Leased without the registered program. See web.Tasks.
+// CurrentLease is Leased without the registered program. See server.Tasks.
 func (d *Dispatcher) CurrentLease(ctx context.Context, ticket string) (jobs.TaskLease, error) {
 	if _, err := d.checkTicket(ctx, ticket); err != nil {
 		return jobs.TaskLease{}, err
@@ -200,7 +200,7 @@ func (d *Dispatcher) CurrentLease(ctx context.Context, ticket string) (jobs.Task
 	return l, d.confirmRefusal(ctx, ticket, err)
 }
 
-// File opens a file of a leased job or of its registered program. See web.Tasks.
+// File opens a file of a leased job or of its registered program. See server.Tasks.
 func (d *Dispatcher) File(ctx context.Context, ticket string, sum jobs.Value) (jobs.File, error) {
 	if _, err := d.checkTicket(ctx, ticket); err != nil {
 		return jobs.File{}, err
@@ -212,7 +212,7 @@ func (d *Dispatcher) File(ctx context.Context, ticket string, sum jobs.Value) (j
 	return f, d.confirmRefusal(ctx, ticket, err)
 }
 
-// Renew extends a lease. See web.Tasks.
+// Renew extends a lease. See server.Tasks.
 func (d *Dispatcher) Renew(ctx context.Context, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
 	if _, err := d.checkTicket(ctx, ticket); err != nil {
 		return jobs.TaskLease{}, err
@@ -227,7 +227,7 @@ func (d *Dispatcher) Renew(ctx context.Context, ticket string, ttl time.Duration
 	return leases[0], d.confirmRefusal(ctx, ticket, refusals[0])
 }
 
-// Report commits starts, outputs, failures and releases, and returns one outcome per report. See web.Tasks.
+// Report commits starts, outputs, failures and releases, and returns one outcome per report. See server.Tasks.
 func (d *Dispatcher) Report(ctx context.Context, reports []jobs.TaskReport) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(reports))
 	valid, ids, ack := make([]jobs.TaskReport, 0, len(reports)), make([]jobs.ID, 0, len(reports)), jobs.AckLocal

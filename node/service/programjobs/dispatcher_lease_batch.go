@@ -8,7 +8,7 @@ import (
 )
 
 // LeaseBatch is like LeaseMany, but for an enrolled worker it adds the registered program to each lease, as Leased does.
-// See web.Tasks.
+// See server.Tasks.
 func (d *Dispatcher) LeaseBatch(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLease, error) {
 	leases, err := d.LeaseMany(ctx, q)
 	if !jobs.Enrolled(ctx) {
@@ -32,7 +32,7 @@ func (d *Dispatcher) LeaseBatch(ctx context.Context, q jobs.LeaseQuery) ([]jobs.
 	return usable, err
 }
 
-// RenewBatch extends leases in one commit, and returns the tickets that Renew would refuse. See web.Tasks.
+// RenewBatch extends leases in one commit, and returns the tickets that Renew would refuse. See server.Tasks.
 func (d *Dispatcher) RenewBatch(ctx context.Context, tickets []string, ttl time.Duration) (refused []string, shortest time.Duration, err error) {
 	var valid []string
 	for _, ticket := range tickets {

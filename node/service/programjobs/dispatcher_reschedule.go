@@ -7,7 +7,7 @@ import (
 	"workmanager/jobs"
 )
 
-// Reschedule moves the start of a delayed job. See web.Tasks.
+// Reschedule moves the start of a delayed job. See server.Tasks.
 func (d *Dispatcher) Reschedule(ctx context.Context, id jobs.ID, at time.Time, ack jobs.Ack) ([]jobs.Outcome, error) {
 	return d.reschedule(ctx, []jobs.ID{id}, "", at, ack)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // AddProgram registers p. A node that is behind accepts only a version that is named and new: the peer may have used
-// the next number, or removed the registration that p repeats. See web.Registry.
+// the next number, or removed the registration that p repeats. See server.Registry.
 func (r *Registrar) AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error) {
 	r.changeMu.Lock()
 	defer r.changeMu.Unlock()
@@ -104,12 +104,12 @@ func prepareRegistration(all jobs.Programs, p *jobs.Program, files []jobs.OrderF
 	return p.Order(files)
 }
 
-// RemoveProgram removes one version if kind is NAME@VERSION, or all versions if it is NAME. See web.Registry.
+// RemoveProgram removes one version if kind is NAME@VERSION, or all versions if it is NAME. See server.Registry.
 func (r *Registrar) RemoveProgram(ctx context.Context, kind string) (jobs.Programs, jobs.Durability, error) {
 	return r.RemoveRegistration(ctx, kind, jobs.ID{})
 }
 
-// RemoveRegistration is like RemoveProgram, but a non-zero id selects one registration. See web.Registry.
+// RemoveRegistration is like RemoveProgram, but a non-zero id selects one registration. See server.Registry.
 func (r *Registrar) RemoveRegistration(ctx context.Context, kind string, id jobs.ID) (removed jobs.Programs, d jobs.Durability, err error) {
 	behind := r.commit.Pair.Behind()
 	if behind != nil && id == (jobs.ID{}) { // the peer may have other registrations with this name

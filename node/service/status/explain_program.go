@@ -13,7 +13,7 @@ import (
 	"workmanager/jobs/store"
 	"workmanager/node/internal/shellwords"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 // maxQueuePosition is the largest queue position that is counted exactly.

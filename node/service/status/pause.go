@@ -7,7 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 // addPauses adds the effects of "queue pause" to a status. A pause covers all jobs or one kind (jobs.ChainKind for

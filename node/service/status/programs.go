@@ -11,7 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 // addKinds adds the program jobs, by kind, to a status and to both forecasts: Forecast for operators, and Plain,

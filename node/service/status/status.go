@@ -301,7 +301,7 @@ func laneRate(workers []api.WorkerStatus) float64 {
 	return sum / float64(max(lanes, 1))
 }
 
-// sinceStart returns this node's counters since startup. Package web adds the rejected requests.
+// sinceStart returns this node's counters since startup. Package server adds the rejected requests.
 func (r *Reader) sinceStart(q *hashjobs.Stats) api.SinceStart {
 	c := r.store.JobTable.Commits()
 	since := api.SinceStart{
@@ -315,7 +315,7 @@ func (r *Reader) sinceStart(q *hashjobs.Stats) api.SinceStart {
 	return since
 }
 
-// clients returns the open job counts of clients. Package web adds the caller's own count.
+// clients returns the open job counts of clients. Package server adds the caller's own count.
 func (r *Reader) clients() api.ClientsStatus {
 	c := api.ClientsStatus{MaxOpenJobs: r.cfg.MaxClientJobs}
 	c.WithOpenJobs, c.MostOpenJobs, c.RefusedJobs = r.store.JobTable.Shares()
@@ -443,7 +443,7 @@ func (r *Reader) sample(ctx context.Context, now time.Time) {
 	})
 }
 
-// History returns the recorded states of the queue. See web.Insight.
+// History returns the recorded states of the queue. See server.Insight.
 func (r *Reader) History(day bool) api.History { return r.history.snapshot(day) }
 
 const (

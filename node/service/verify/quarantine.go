@@ -309,7 +309,7 @@ func (v *Verifier) TakeQuarantines(ctx context.Context, rows []jobs.Quarantine) 
 }
 
 // QuarantineList returns all rows, active quarantines first, and whether the peer has the same
-// rows. See web.Quarantine.
+// rows. See server.Quarantine.
 func (v *Verifier) QuarantineList(ctx context.Context) (api.QuarantineList, error) {
 	rows, _ := v.Quarantines()
 	rows = slices.Clone(rows)
@@ -339,7 +339,7 @@ func (v *Verifier) QuarantineList(ctx context.Context) (api.QuarantineList, erro
 }
 
 // OrderQuarantine adds or lifts the quarantine of all remote workers with the given name, and of
-// the built-in worker of the node with that name. See web.Quarantine.
+// the built-in worker of the node with that name. See server.Quarantine.
 func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason string) error {
 	if err := jobs.CheckWorker("query", worker); err != nil {
 		return err

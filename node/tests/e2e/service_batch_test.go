@@ -332,7 +332,7 @@ func TestNode_batchOfVanishedClient(t *testing.T) {
 	if !strings.Contains(log, "goroutine ") || n.Code != 2 {
 		t.Fatalf("no goroutine dump, exit code %d", n.Code)
 	}
-	for _, left := range []string{"workmanager/web.(*batchRun)", "workmanager/web.(*Server)"} {
+	for _, left := range []string{"workmanager/web/server.(*batchRun)", "workmanager/web/server.(*Server)"} {
 		if k := strings.Count(log, left); k > 0 {
 			t.Errorf("%s is in %d goroutine frames after all clients have gone", left, k)
 		}

@@ -40,7 +40,7 @@ const (
 	loadPatience = 400 * time.Millisecond
 )
 
-// apiSpec is the part of /openapi.json from which loads are generated. A test of package web keeps the
+// apiSpec is the part of /openapi.json from which loads are generated. A test of package server keeps the
 // document equal to the route table.
 type apiSpec struct {
 	Paths      map[string]map[string]json.RawMessage

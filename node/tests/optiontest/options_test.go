@@ -78,7 +78,7 @@ func (a arrival) checkJob(text string) {
 	a.checkField("the peer's job", a.storedJob(peer, id), "jobs/brief.go, jobs/runstate.go, sync/wire/program.go and sync/wire/row.go")
 	a.checkBrief(id)
 	for _, n := range []testNode{here, peer} {
-		a.checkShown(n.get(t, "/v1/jobs/"+text+"?details=true"), a.shown(), `api.Job and web/wire/job.go, or "shown" in options.json`)
+		a.checkShown(n.get(t, "/v1/jobs/"+text+"?details=true"), a.shown(), `api.Job and web/api/wire/job.go, or "shown" in options.json`)
 	}
 	if isInDetails := strings.HasPrefix(a.Field, "Action.") || a.Field == "Files"; len(a.shown()) > 0 && !isInDetails {
 		v, err := a.pair.client.Job(t.Context(), id, 0)
@@ -158,8 +158,8 @@ func (a arrival) checkSchedule(name string) {
 				job = s.Job("", cron.Slot{})
 			}
 		}
-		a.checkField("the schedule's job", job, a.sender.where+", decodeSchedule in web/schedules.go, and Spec and Schedule.Job in jobs/cron/schedule.go")
-		a.checkShown(r, members{a.JSON: a.Value}, "api.ScheduleSpec, and scheduleOf in web/schedules.go")
+		a.checkField("the schedule's job", job, a.sender.where+", decodeSchedule in web/server/schedules.go, and Spec and Schedule.Job in jobs/cron/schedule.go")
+		a.checkShown(r, members{a.JSON: a.Value}, "api.ScheduleSpec, and scheduleOf in web/server/schedules.go")
 	}
 	jobstest.Check(a.t, a.pair.client.RemoveSchedule(a.t.Context(), "", name))
 }

@@ -70,7 +70,7 @@ func (r response) outcome() (string, error) {
 }
 
 func (p *pair) routeSenders() []sender {
-	const table = "the table in web/submit_options.go"
+	const table = "the table in web/server/submit_options.go"
 	query := func(name, method, path, mediaType, body string) sender {
 		return sender{name, table, input, func(t *testing.T, _ string, options members) (string, error) {
 			q := url.Values{}

@@ -19,7 +19,7 @@ import (
 	"workmanager/node/service/programjobs"
 	"workmanager/node/service/status"
 	peersync "workmanager/sync"
-	"workmanager/web"
+	"workmanager/web/server"
 )
 
 // testNode is a node with its unexported parts.
@@ -32,7 +32,7 @@ type testNode struct {
 	queue  *hashjobs.Queue
 	tasks  *programjobs.Tasks
 	pair   *peersync.Engine
-	api    *web.Server
+	api    *server.Server
 	status *status.Reader
 }
 

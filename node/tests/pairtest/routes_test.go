@@ -217,7 +217,7 @@ func TestPrograms_changeAtANodeThatIsBehindTakesEffectOrIsRefused(t *testing.T) 
 	}
 }
 
-// TestPrograms_everyChangingRouteStatesWhatANodeThatIsBehindDoes relies on package web, which checks that the OpenAPI
+// TestPrograms_everyChangingRouteStatesWhatANodeThatIsBehindDoes relies on package server, which checks that the OpenAPI
 // document has all routes.
 func TestPrograms_everyChangingRouteStatesWhatANodeThatIsBehindDoes(t *testing.T) {
 	text, err := os.ReadFile(jobstest.Path("web/openapi.json"))

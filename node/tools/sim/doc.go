@@ -1,6 +1,6 @@
 // Package sim runs the replication engines and stores of two nodes on a simulated network, clock and disk, with faults
 // drawn from a seed, and checks the nodes' guarantees. It does not run whole nodes, and leaves these to other tests:
-//   - HTTP, TLS, authentication and admission: packages web and node/tests/e2e.
+//   - HTTP, TLS, authentication and admission: packages web/server and node/tests/e2e.
 //   - The dispatcher, cron and the lease table of hash jobs: packages node/service/programjobs, node/service/hashjobs and node.
 //   - The engine's loops and transport, and memberlist: package sync.
 //   - SQLite, tickets, lease expiry and reports, unless it has --store sqlite. Package jobstest holds both stores to one contract.

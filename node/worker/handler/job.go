@@ -10,8 +10,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/internal/exec"
+	"workmanager/web/api/handlerwire"
 	"workmanager/web/client"
-	"workmanager/web/handlerwire"
 )
 
 // ErrLocal marks an error with this machine's temporary files. The job is not at fault.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/web/handlerwire"
+	"workmanager/web/api/handlerwire"
 )
 
 const (

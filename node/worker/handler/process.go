@@ -14,7 +14,7 @@ import (
 
 	"workmanager/jobs/command"
 	"workmanager/node/internal/exec"
-	"workmanager/web/handlerwire"
+	"workmanager/web/api/handlerwire"
 )
 
 // socketVariable is the environment setting that gives a process its socket: the first descriptor of

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"workmanager/web/api/handlerwire"
 	"workmanager/web/client"
-	"workmanager/web/handlerwire"
 )
 
 // slowToDie returns a process with a socket but no command. A kill does not end it.

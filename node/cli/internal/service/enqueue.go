@@ -19,8 +19,8 @@ import (
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"
+	"workmanager/web/api/wire"
 	"workmanager/web/client"
-	"workmanager/web/wire"
 )
 
 // uploadConcurrency is the number of concurrent uploads.

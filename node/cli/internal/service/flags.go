@@ -11,7 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/units"
-	"workmanager/web/timetext"
+	"workmanager/web/api/timetext"
 )
 
 // withTimeout applies --timeout to ctx; 0 disables the timeout. hint is added to the timeout error.

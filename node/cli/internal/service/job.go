@@ -15,8 +15,8 @@ import (
 	"workmanager/node/internal/display"
 	"workmanager/node/service/hashjobs"
 	"workmanager/web/api"
+	"workmanager/web/api/wire"
 	"workmanager/web/client"
-	"workmanager/web/wire"
 )
 
 func JobCommand(ui *term.Terminal, private PrivateNode) *cli.Command {

@@ -13,8 +13,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"
+	"workmanager/web/api/wire"
 	"workmanager/web/client"
-	"workmanager/web/wire"
 )
 
 const (

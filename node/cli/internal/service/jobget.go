@@ -15,7 +15,7 @@ import (
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 const stderrTailLines = 3

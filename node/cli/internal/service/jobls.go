@@ -14,8 +14,8 @@ import (
 	"workmanager/node/cli/internal/screen"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
+	"workmanager/web/api/wire"
 	"workmanager/web/client"
-	"workmanager/web/wire"
 )
 
 const (

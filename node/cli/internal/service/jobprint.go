@@ -14,7 +14,7 @@ import (
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"
-	"workmanager/web/wire"
+	"workmanager/web/api/wire"
 )
 
 // printJobs prints jobs in any format. Only JSON shows list.Cursor and list.More.

@@ -13,8 +13,8 @@ import (
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"
+	"workmanager/web/api/timetext"
 	"workmanager/web/client"
-	"workmanager/web/timetext"
 )
 
 func limitCommand(ui *term.Terminal, private PrivateNode) *cli.Command {

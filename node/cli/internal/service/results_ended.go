@@ -10,8 +10,8 @@ import (
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"
+	"workmanager/web/api/wire"
 	"workmanager/web/client"
-	"workmanager/web/wire"
 )
 
 // endedLine is one line of the JSON output of "results --ended".

@@ -14,7 +14,7 @@ import (
 	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"
 	"workmanager/web/client"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 // OtherNodeWait is how long the other addresses may take once a node has answered. Only tests change it.

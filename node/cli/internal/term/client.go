@@ -15,7 +15,7 @@ import (
 
 	"workmanager/jobs/lib/textfile"
 	"workmanager/web/client"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 const DefaultNode = "http://127.0.0.1:5000"

@@ -13,7 +13,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/internal/units"
-	"workmanager/web/workloop"
+	"workmanager/web/client/workloop"
 )
 
 // This file has the value types of flags and environment variables. They replace the parsers of

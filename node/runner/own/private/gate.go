@@ -13,7 +13,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/web/api"
-	"workmanager/web/auth"
+	"workmanager/web/server/auth"
 )
 
 const (

@@ -68,7 +68,7 @@ export function objectWith(name) {
  */
 
 /**
- * Returns the addresses in a text. It follows SplitURLs in web/workloop/urls.go.
+ * Returns the addresses in a text. It follows SplitURLs in web/client/workloop/urls.go.
  * @param {string | undefined} nodes
  */
 export function splitNodes(nodes) {

@@ -195,7 +195,7 @@ _reachabilities: dict[tuple[int, frozenset[str]], _Reachability] = {}
 
 
 def _split_nodes(nodes: str | Sequence[str]) -> list[str]:
-    """Return the addresses in a text or a list of texts. It follows SplitURLs in web/workloop/urls.go."""
+    """Return the addresses in a text or a list of texts. It follows SplitURLs in web/client/workloop/urls.go."""
     addresses: list[str] = []
     for text in map(_trim, [nodes] if isinstance(nodes, str) else nodes):
         is_url_with_user = re.fullmatch(r"(\w+://)?[^/@]*@[^@,\s]*", text)  # its password may contain a separator

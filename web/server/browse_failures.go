@@ -1,0 +1,32 @@
+package server
+
+import (
+	"context"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+type failuresRequest struct {
+	groupRequest
+	applied []string // the names of the filters that were applied, which the response lists
+}
+
+func (q *failuresRequest) read(p *params) error {
+	in := p.filter()
+	switch in.State {
+	case "", string(jobs.StateFailed), string(jobs.WaitRetrying):
+	default:
+		p.problems.add(jobs.Invalid("query", "state", "value_error.const", "%s jobs have no error; give the state failed or retrying", jobs.Clip(in.State)))
+	}
+
+	q.applied = in.Names()
+	return q.groupRequest.read(p)
+}
+
+// listFailures serves GET /v1/failures.
+func (s *browseServer) listFailures(ctx context.Context, req failuresRequest) (api.FailureList, error) {
+	list, err := groupHandler(s.browser, Browser.Failures)(ctx, req.groupRequest)
+	list.Filters = req.applied
+	return list, err
+}

@@ -1,0 +1,153 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"sync"
+
+	"workmanager/jobs"
+	"workmanager/web/api/wire"
+	"workmanager/web/server/admission"
+	"workmanager/web/server/auth"
+)
+
+// Limiter stores the operators' limits on kinds.
+type Limiter interface {
+	// Limits returns the limits on concurrency and rate that are in effect.
+	Limits(ctx context.Context) (jobs.KindLimits, error)
+	// LimitSettings returns what operators have set for each kind, including Fair and Defaults.
+	LimitSettings(ctx context.Context) ([]jobs.KindLimit, error)
+	// SetLimit replaces the limit of l.Kind. A limit that sets nothing clears it.
+	SetLimit(ctx context.Context, l jobs.KindLimit) (jobs.Durability, error)
+}
+
+const maxLimitBody = 4 << 10
+
+// limitServer serves the limits on kinds.
+type limitServer struct {
+	transport *transport
+	audit     *admission.AuditLog
+	limiter   Limiter
+	newID     idFunc
+
+	changeMu sync.Mutex // serializes changes, since each keeps the defaults that it omits
+}
+
+// serveLimit returns a handler of /v1/kinds/{kind}/limit that calls h, which returns the kind's limit.
+func (s *limitServer) serveLimit(h func(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error)) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		kind := r.PathValue("kind")
+		if err := jobs.CheckKind("path", kind); err != nil {
+			return err
+		}
+		l, err := h(w, r, kind)
+		if err != nil {
+			return err
+		}
+
+		out := wire.LimitStatusOf(&l)
+		out.DefaultRetries, out.DefaultTimeout = l.Defaults.Retries, l.Defaults.Timeout.Seconds()
+		if l.Defaults.MaxBackoff > 0 {
+			out.DefaultMaxBackoff = shortDuration(l.Defaults.MaxBackoff)
+		}
+		return s.transport.reply(w, r, out)
+	}
+}
+
+// getLimit returns the limit that was set for exactly this kind.
+func (s *limitServer) getLimit(_ http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
+	all, err := s.limiter.LimitSettings(r.Context())
+	if i := slices.IndexFunc(all, func(l jobs.KindLimit) bool { return l.Kind == kind }); i >= 0 {
+		return all[i], err
+	}
+	return jobs.KindLimit{}, err
+}
+
+// limitBody is an api.KindLimit as a request, in which a default may be absent, null or a value.
+type limitBody struct {
+	Concurrency       int             `json:"concurrency"`
+	Rate              string          `json:"rate"`
+	Fair              bool            `json:"fair"`
+	DefaultRetries    json.RawMessage `json:"default_retries"`
+	DefaultMaxBackoff json.RawMessage `json:"default_max_backoff"`
+	DefaultTimeout    json.RawMessage `json:"default_timeout"`
+}
+
+// apply sets the limits of l, and changes the defaults that b has.
+func (b *limitBody) apply(l *jobs.KindLimit) (err error) {
+	l.Concurrency, l.Fair = b.Concurrency, b.Fair
+	if b.Rate != "" {
+		if l.Rate, err = jobs.ParseRate(b.Rate); err != nil {
+			return jobs.Invalid("body", "rate", "value_error.rate", "%v", err)
+		}
+	}
+
+	var wrong problems
+	d := &l.Defaults
+	if v := (value{name: "default_retries", json: b.DefaultRetries}); v.isNull() {
+		d.Retries = nil
+	} else if v.json != nil {
+		d.Retries = new(int)
+		wrong.add(v.integer(d.Retries, 0, jobs.MaxRetries))
+	}
+	if b.DefaultMaxBackoff != nil {
+		var job submission
+		wrong.add(setMaxBackoff(&job, value{name: "default_max_backoff", json: b.DefaultMaxBackoff}))
+		d.MaxBackoff = job.MaxBackoff
+	}
+	if b.DefaultTimeout != nil {
+		wrong.add(value{name: "default_timeout", json: b.DefaultTimeout}.duration(&d.Timeout, jobs.MaxTimeout))
+	}
+
+	wrong.add(l.Check("body"))
+	return wrong.err()
+}
+
+func (s *limitServer) putLimit(w http.ResponseWriter, r *http.Request, kind string) (l jobs.KindLimit, _ error) {
+	text, err := s.transport.readBody(w, r, maxLimitBody)
+	if err != nil {
+		return l, err
+	}
+	var body limitBody
+	if err := unmarshal(text, &body); err != nil {
+		return l, err
+	}
+	return s.setLimit(w, r, kind, &body)
+}
+
+func (s *limitServer) deleteLimit(w http.ResponseWriter, r *http.Request, kind string) (jobs.KindLimit, error) {
+	return s.setLimit(w, r, kind, &limitBody{})
+}
+
+// setLimit stores and audits a change of a kind's limit, and sets the response's durability.
+func (s *limitServer) setLimit(w http.ResponseWriter, r *http.Request, kind string, body *limitBody) (jobs.KindLimit, error) {
+	s.changeMu.Lock()
+	defer s.changeMu.Unlock()
+	old, err := s.getLimit(w, r, kind)
+	if err != nil {
+		return old, err
+	}
+
+	ctx := r.Context()
+	caller, _ := auth.CallerOf(ctx) // unnamed on a node without tokens
+	l := jobs.KindLimit{Kind: kind, Defaults: old.Defaults, By: caller.Name}
+	if err := body.apply(&l); err != nil {
+		return l, err
+	}
+	if l.ID, err = s.newID(ctx, ""); err != nil {
+		return l, err
+	}
+
+	d, err := s.limiter.SetLimit(ctx, l)
+	action := "limit"
+	if l.IsZero() || r.Method == http.MethodDelete {
+		action = "unlimit"
+	}
+	s.audit.Action(ctx, action, "queue "+l.Kind, err)
+	if err == nil {
+		setDurability(w.Header(), d)
+	}
+	return l, err
+}

@@ -1,0 +1,196 @@
+package server
+
+import (
+	"bytes"
+	"net/http"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+	"workmanager/web/api/wire"
+	"workmanager/web/server/admission"
+	"workmanager/web/server/upload"
+)
+
+// Limits of POST /v1/leases.
+const (
+	maxReports      = 1000
+	maxReportsBytes = 16 << 20
+)
+
+// leaseJob serves POST /v1/jobs/{id}/lease, by which "workmanager run" leases a job that it submitted.
+func (s *leaseServer) leaseJob(w http.ResponseWriter, r *http.Request) error {
+	p := params{r: r}
+	id, err := jobs.ParseID(r.PathValue("id"))
+	if err != nil {
+		p.problems.add(err)
+	}
+	worker, ttl := p.worker(), p.leaseDuration()
+	if err := p.problems.err(); err != nil {
+		return err
+	}
+
+	out, err := s.tasks.LeaseJob(r.Context(), id, worker, ttl)
+	if err != nil {
+		return err
+	}
+
+	if out.Ticket != "" {
+		w.Header().Set(api.HeaderLease, out.Ticket)
+	}
+	job := jobAfterWrite(r.Context(), s.reader, out)
+	return s.transport.reply(w, r, &job)
+}
+
+// reportTasks serves POST /v1/leases, a worker's results for many program jobs, in NDJSON.
+func (s *leaseServer) reportTasks(w http.ResponseWriter, r *http.Request) error {
+	if err := s.gate.AcceptsUpload(r); err != nil {
+		return err
+	}
+	if err := checkLinesBody(r); err != nil {
+		return err
+	}
+
+	timings, usages, err := readMeasurements(r)
+	if err != nil {
+		return err
+	}
+	unstarted, err := wire.ParseUnstarted(r.Header.Get(api.HeaderUnstarted))
+	if err != nil {
+		return err
+	}
+
+	body, err := s.transport.readBody(w, r, maxReportsBytes)
+	if err != nil {
+		return err
+	}
+	lineCount := min(bytes.Count(body, []byte("\n")), maxReports)
+	if need := decodedFactor*int64(len(body)) + int64(lineCount)*lineItemBytes; need > admission.FreeBytes {
+		if err := s.transport.allowanceOf(w, r).Reserve(r.Context(), need); err != nil {
+			return err
+		}
+	}
+
+	var parsed []reportLine
+	defer func() {
+		for _, t := range parsed {
+			if t.Output != nil {
+				t.Output.Release()
+			}
+		}
+	}()
+
+	var line int64
+	for text := range bytes.Lines(body) {
+		line++
+		text = bytes.TrimRight(text, "\r\n")
+		if skipSpace(text, 0) == len(text) { // blank lines are counted but get no response
+			continue
+		}
+		if len(parsed) == maxReports {
+			return upload.TooLarge("there are more than %d lines, which is the limit; send the rest in another request", maxReports)
+		}
+
+		l := reportLine{line: line}
+		l.err = s.readReport(r, text, &l)
+		l.Timing, l.Usage = timings.At(len(parsed)), usages.At(len(parsed))
+		l.Unstarted = unstarted.At(len(parsed))
+		parsed = append(parsed, l)
+	}
+
+	var reports []jobs.TaskReport
+	for _, l := range parsed {
+		if l.err == nil {
+			reports = append(reports, l.TaskReport)
+		}
+	}
+
+	if err := s.gate.Recheck(r); err != nil { // the credentials may have been revoked during the upload
+		return err
+	}
+	var done []jobs.Outcome
+	if len(reports) > 0 {
+		if done, err = s.tasks.Report(r.Context(), reports); err != nil {
+			return err
+		}
+	}
+
+	w.Header()["Content-Type"] = headerNDJSON
+	var out []byte
+	for _, l := range parsed {
+		if l.err != nil {
+			closeIfDiskFull(w, l.err)
+			out = appendError(r.Context(), s.log, out, l.line, l.err)
+			continue
+		}
+		if o := &done[0]; o.Err != nil {
+			closeIfDiskFull(w, o.Err)
+			if l.Output != nil {
+				o.Err = s.tasks.RefuseOutput(r.Context(), l.Ticket, l.Output.Content().Size, o.Err)
+			}
+			out = appendError(r.Context(), s.log, out, l.line, o.Err)
+		} else {
+			out = appendReply(out, l.line, o)
+		}
+		done = done[1:]
+	}
+
+	if err := s.transport.reserveResponse(w, r, out); err != nil {
+		return err
+	}
+	s.transport.send(w, r, out) // a failed write is ignored: a client that has disconnected resends its reports
+	return nil
+}
+
+type reportLine struct {
+	jobs.TaskReport
+	line int64
+	err  error
+}
+
+// readReport parses a line into t and stores its inline output, if any.
+func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) error {
+	var in api.WorkReport
+	if err := unmarshal(quoteRetryAfter(line), &in); err != nil {
+		return explainLine(line, err)
+	}
+	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr, Start: in.Start}
+
+	fields := 0
+	for _, isSet := range []bool{in.Output != nil, in.Delivered != nil, in.Back, in.Error != "", in.Start} {
+		if isSet {
+			fields++
+		}
+	}
+	if fields != 1 {
+		return jobs.Invalid("body", "output", "value_error.missing", "a report needs exactly one of output (may be empty), error, back or start")
+	}
+
+	if in.RetryAfter != "" {
+		if !in.Back && in.Error == "" {
+			return jobs.Invalid("body", "retry_after", "value_error.extra", `only error and back take a delay; example: {"error":"busy","retry_after":"60s"}`)
+		}
+		if err := setRetryAfter(&t.TaskReport, "body", in.RetryAfter); err != nil {
+			return err
+		}
+	}
+
+	var err error
+	if in.Delivered != nil {
+		t.Output, err = deliveredOf(in.Delivered)
+	}
+	if in.Output != nil {
+		if t.Output, err = s.tasks.ReceiveOutput(r.Context(), in.Lease, bytes.NewReader(*in.Output)); err != nil {
+			err = s.tasks.RefuseOutput(r.Context(), in.Lease, int64(len(*in.Output)), err)
+		}
+	}
+	return err
+}
+
+// deliveredOf parses the size and hash of an output that the worker wrote to its destination instead of uploading.
+func deliveredOf(d *api.DeliveredOutput) (jobs.Upload, error) {
+	sum, err := jobs.ParseValue(d.SHA512)
+	if err != nil || d.Bytes < 0 || (d.Bytes == 0) != (sum == jobs.EmptyContent.Sum) {
+		return nil, jobs.Invalid("body", "delivered", "value_error", "invalid size %d or SHA-512 %q; give the output's size and 128 hexadecimal digits", d.Bytes, jobs.Clip(d.SHA512))
+	}
+	return jobs.Delivered{Sum: sum, Size: d.Bytes}, nil
+}

@@ -1,0 +1,65 @@
+package server
+
+import (
+	"bytes"
+
+	"workmanager/jobs"
+	"workmanager/web/server/upload"
+)
+
+// In a streamed batch, once a line is refused, the later lines of its group must be refused too. Chunks with
+// grouped lines are committed one at a time. If the store refuses a job, it also refuses the later jobs of
+// that group in the same chunk.
+
+// groupOf returns the group named in start, the beginning of a line, or "".
+func (p *lineReader) groupOf(start []byte) string {
+	data := upload.NewData(p.max)
+	defer data.Release()
+	m := newJobDecoder(data)
+	_ = m.object.Parse(bytes.TrimPrefix(start, []byte(upload.ByteOrderMark))) // the caller refuses the line anyway
+	return m.sub.Group.Key
+}
+
+// rejectRestOfGroups removes the program jobs (orders) from c that follow a refused line of their group.
+func (b *batchStream) rejectRestOfGroups(c *chunk) {
+	orders, kept := c.orders, c.orders[:0]
+	for i := range c.lines {
+		l := &c.lines[i]
+		if l.err != nil {
+			b.refused.Add(l.group)
+			continue
+		}
+		if !l.isProgram {
+			continue
+		}
+		o := orders[0]
+		orders = orders[1:]
+		l.err = b.refused.Check(l.group)
+		if l.err != nil {
+			releaseUploads(&o)
+			continue
+		}
+		o.InSequence = l.group != ""
+		kept = append(kept, o)
+	}
+	clear(c.orders[len(kept):])
+	c.orders = kept
+}
+
+// recordRefusals adds to b.refused the group of each order whose outcome is an error. A job that was stored, but not
+// on both nodes as ack=both requires, has such an error. The later jobs of its group in the same commit are then
+// stored too, and recordRefusals gives them the same error.
+func (b *batchStream) recordRefusals(orders []jobs.Order, outcomes []jobs.Outcome) {
+	first := map[string]error{}
+	for i := range orders {
+		group, out := orders[i].Group.Key, &outcomes[i]
+		switch {
+		case group == "":
+		case out.Err == nil:
+			out.Err = first[group]
+		case first[group] == nil:
+			first[group] = out.Err
+			b.refused.Add(group)
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package server
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"unicode/utf8"
+
+	"workmanager/jobs"
+	"workmanager/web/api"
+)
+
+// This file reads the headers of a job (jobs.Order.Headers). They are as private as the input, so no error
+// quotes a value.
+
+// setHeaders reads the member "headers" of a JSON job.
+func setHeaders(s *submission, v value) error {
+	s.Headers = nil
+	if !utf8.Valid(v.json) { // the decoder would replace the invalid bytes
+		return v.invalid("value_error.str", "a name or a value is not valid UTF-8")
+	}
+	const advice = `is not an object of strings; example: {"request-id":"7f3a"}`
+	var members map[string]*string
+	if decodeValue(v, &members) != nil {
+		return v.invalid("type_error.dict", advice)
+	}
+	if len(members) == 0 {
+		return nil
+	}
+	s.Headers = make(map[string]string, len(members))
+	for name, text := range members {
+		if text == nil {
+			return v.invalid("type_error.dict", advice)
+		}
+		s.Headers[name] = *text
+	}
+	return jobs.CheckHeaders(v.location(), s.Headers)
+}
+
+// readJobHeaders reads a job's headers from the request header api.HeaderHeaders. As in JSON, the last value of a
+// repeated name wins.
+func readJobHeaders(r *http.Request) (map[string]string, error) {
+	lines := r.Header[api.HeaderHeaders]
+	if len(lines) == 0 {
+		return nil, nil
+	}
+	form, err := url.ParseQuery(strings.Join(lines, "&"))
+	if err != nil {
+		return nil, jobs.Invalid("header", "headers", "value_error.str", "%s is not form-encoded; example: request-id=7f3a&note=a%%3Bb", api.HeaderHeaders)
+	}
+	headers := make(map[string]string, len(form))
+	for name, values := range form {
+		// A substring would keep the whole request header in memory.
+		headers[strings.Clone(name)] = strings.Clone(values[len(values)-1])
+	}
+	return headers, jobs.CheckHeaders("header", headers)
+}
+
+// reportHeaders reports, in the response to a single job, whether its headers were stored.
+func (s *submitServer) reportHeaders(w http.ResponseWriter, r *http.Request, sub *submission) {
+	switch {
+	case len(sub.Headers) > 0:
+		s.setHeadersStored(w.Header())
+	case r.Header.Get(api.HeaderHeaders) != "":
+		warn(w, api.HeaderHeaders+" was ignored; send it to POST /v1/kinds/{kind}/jobs, or give a JSON job the member headers")
+	}
+}
+
+// setHeadersStored sets the header without which a client of 0.17.0 warns that the headers are lost.
+func (s *submitServer) setHeadersStored(h http.Header) {
+	h.Set(api.HeaderHeadersStored, "true")
+}
