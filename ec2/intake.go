@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 const (
@@ -35,7 +36,7 @@ type kindArrivals struct {
 
 // Programs counts the jobs that arrived since the last call. It returns the kinds that have open jobs, and those
 // that were active within longIdle.
-func (in *Intake) Programs(now time.Time, backlog []jobs.ProgramBacklog) (out []Program) {
+func (in *Intake) Programs(now time.Time, backlog []registry.ProgramBacklog) (out []Program) {
 	kinds := make(map[string]*kindArrivals, len(backlog))
 	for _, b := range backlog {
 		all := b.Ended + countQueued(b.Queued)

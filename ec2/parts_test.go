@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // These tests build each part without a Scheduler or a cloud.
@@ -79,14 +80,14 @@ func TestProgramTracker_prefersAWorkersReportToTheSettings(t *testing.T) {
 }
 
 func TestVersionTracker_countsFailuresOnlyAtTheLeader(t *testing.T) {
-	p := jobs.Program{ID: jobs.ID{1}, Name: "app", Version: "1"}
+	p := registry.Program{ID: jobs.ID{1}, Name: "app", Version: "1"}
 	versions := versionTracker{env: newTestEnv(failLimit)}
 	for _, m := range versions.inventory.machines {
 		m.handlers.versions = []Version{{ID: p.ID.String(), State: VersionFailed}}
 	}
 
 	for _, leads := range []bool{false, true} {
-		versions.observe(noon, Demand{Handlers: jobs.Programs{p}}, nil, nodeStatus{leads: leads})
+		versions.observe(noon, Demand{Handlers: registry.Programs{p}}, nil, nodeStatus{leads: leads})
 		if r := versions.records[p.ID.String()]; r.IsBlocked() != leads {
 			t.Errorf("leads %t: got blocked %t", leads, r.IsBlocked())
 		}
@@ -94,11 +95,11 @@ func TestVersionTracker_countsFailuresOnlyAtTheLeader(t *testing.T) {
 }
 
 func TestRolloutTracker_isDoneOnceTheVersionIsReady(t *testing.T) {
-	p := &jobs.Program{ID: jobs.ID{1}, Name: "app", Version: "1"}
+	p := &registry.Program{ID: jobs.ID{1}, Name: "app", Version: "1"}
 	id := p.ID.String()
-	versions := &versionTracker{newest: map[string]*jobs.Program{id: p}}
+	versions := &versionTracker{newest: map[string]*registry.Program{id: p}}
 	rollouts := rolloutTracker{env: newTestEnv(1), versions: versions, byKey: map[string]*rollout{}}
-	rollouts.cfg.Runs = jobs.RunsBoth
+	rollouts.cfg.Runs = registry.RunsBoth
 	r := rollouts.renew(noon, rolloutKey(id, "caller"))
 
 	for _, c := range []struct {

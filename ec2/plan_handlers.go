@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // This file is the part of Plan for handler programs. Workers outside the fleet lease the same kinds, and the fleet
@@ -51,7 +52,7 @@ func (p *planner) fleetWorkOf(k *Program) (rest Program, isNeeded bool) {
 		taken := min(q.Count, spare)
 		spare -= taken
 		if q.Count > taken {
-			rest.Queued = append(rest.Queued, jobs.QueuedJobs{Needs: q.Needs, Count: q.Count - taken})
+			rest.Queued = append(rest.Queued, registry.QueuedJobs{Needs: q.Needs, Count: q.Count - taken})
 		}
 	}
 	if len(rest.Queued) > 0 || rest.Rate > 0 {
@@ -71,7 +72,7 @@ func (p *planner) fleetWorkOf(k *Program) (rest Program, isNeeded bool) {
 // planHandlers makes sure that each handler program with work has a machine that can serve it.
 func (p *planner) planHandlers() {
 	p.programs.reserved = map[string]bool{}
-	fits := func(q jobs.QueuedJobs) bool { return p.in.Shapes.whyNoneFits(q.Needs) == "" }
+	fits := func(q registry.QueuedJobs) bool { return p.in.Shapes.whyNoneFits(q.Needs) == "" }
 	for i := range p.in.Programs {
 		k := &p.in.Programs[i]
 		if k.Handler == nil || p.in.LeaderLacksHandlers {
@@ -97,7 +98,7 @@ func (p *planner) planHandlers() {
 // retireUnableToServe drains the machines that cannot serve a version. If only machines with long jobs remain and none can
 // serve it, retireUnableToServe requests an extra machine. Otherwise the remaining machines would count as capacity for
 // the version's jobs, and none would be launched.
-func (p *planner) retireUnableToServe(version *jobs.Program) {
+func (p *planner) retireUnableToServe(version *registry.Program) {
 	p.active = slices.DeleteFunc(p.active, func(m *Machine) bool {
 		if m.canServe(version) || p.hasLongProgram(m) {
 			return false
@@ -113,7 +114,7 @@ func (p *planner) retireUnableToServe(version *jobs.Program) {
 // planTrial keeps the machines that may serve a blocked version (one that repeatedly failed to start), although its jobs
 // do not count as demand. It requests one more machine when a trial, a launch that retests the version, is due. Machines
 // that cannot serve the version stay while other work needs them.
-func (p *planner) planTrial(version *jobs.Program, f *VersionFailure) {
+func (p *planner) planTrial(version *registry.Program, f *VersionFailure) {
 	isDue := !f.TrialAt.IsZero() && !p.now.Before(f.TrialAt)
 	for _, m := range p.active {
 		if m.canServe(version) {
@@ -133,10 +134,10 @@ func (p *planner) planTrial(version *jobs.Program, f *VersionFailure) {
 	}
 }
 
-func (m *Machine) canServe(version *jobs.Program) bool { return m.whyCannotServe(version) == "" }
+func (m *Machine) canServe(version *registry.Program) bool { return m.whyCannotServe(version) == "" }
 
 // whyCannotServe returns why the machine gets no jobs of a handler program, or "". An older version may run them.
-func (m *Machine) whyCannotServe(newest *jobs.Program) string {
+func (m *Machine) whyCannotServe(newest *registry.Program) string {
 	isServing := func(v Version) bool { return v.State == VersionReady && v.isVersionOf(newest) }
 	switch {
 	case m.WithoutHandlers:
@@ -157,7 +158,7 @@ func (p *planner) shareOf(k *Program, machineType string, n jobs.Needs) float64 
 }
 
 // planRollout keeps one machine that may run an awaited version. If there is none, it requests a launch to try the version.
-func (p *planner) planRollout(version *jobs.Program) {
+func (p *planner) planRollout(version *registry.Program) {
 	mayRun := func(m *Machine) bool {
 		return !m.WithoutHandlers && findVersion(m.Versions, version).State != VersionFailed
 	}

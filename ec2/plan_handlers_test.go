@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
 )
 
 const secret = "password=hunter2"
@@ -41,7 +42,7 @@ type app struct {
 	*world
 	cfg     ec2.Config
 	nodes   []*ec2.Scheduler
-	program jobs.Program
+	program registry.Program
 	start   start
 	takes   time.Duration
 	arrive  func(second int) int64
@@ -52,7 +53,7 @@ type app struct {
 	isOld   bool            // the workers report no IDs, as in an earlier release
 
 	queued, ended int64
-	running       []jobs.RunningJob
+	running       []registry.RunningJob
 	workers       map[string]*appWorker
 	given         ec2.Orders
 }
@@ -65,7 +66,7 @@ type appWorker struct {
 
 func newApp(t *testing.T, seed uint64, s start) *app {
 	a := &app{world: newWorld(t, seed, ec2test.Options{}), cfg: ec2test.Config(), start: s, takes: 10 * time.Second, workers: map[string]*appWorker{}}
-	a.cfg.Runs = jobs.RunsHandlers
+	a.cfg.Runs = registry.RunsHandlers
 	a.cfg.Shapes = ec2.Shapes{"c7a.large": {Cores: 2}, "c7i.large": {Cores: 2}}
 	a.nodes = []*ec2.Scheduler{a.node(ec2.Deps{})}
 	a.deploy(s)
@@ -81,20 +82,20 @@ func (a *app) node(deps ec2.Deps) *ec2.Scheduler {
 func (a *app) deploy(s start) {
 	n := a.program.ID[0] + 1
 	a.start = s
-	a.program = jobs.Program{ID: jobs.ID{n}, Name: "app", Version: fmt.Sprint(n), Serves: []string{"thumbnail"}, As: "web", Slots: 8}
+	a.program = registry.Program{ID: jobs.ID{n}, Name: "app", Version: fmt.Sprint(n), Serves: []string{"thumbnail"}, As: "web", Slots: 8}
 }
 
 func (a *app) Demand(context.Context) (ec2.Demand, error) {
 	p := a.program
-	k := jobs.ProgramBacklog{Kind: "thumbnail", Handler: &p, Run: a.takes, Measured: a.ended > 0, Ended: a.ended, Running: slices.Clone(a.running)}
+	k := registry.ProgramBacklog{Kind: "thumbnail", Handler: &p, Run: a.takes, Measured: a.ended > 0, Ended: a.ended, Running: slices.Clone(a.running)}
 	if a.queued > 0 {
-		k.Queued = []jobs.QueuedJobs{{Count: a.queued}}
+		k.Queued = []registry.QueuedJobs{{Count: a.queued}}
 	}
 	k.Workers = slices.Collect(maps.Keys(a.workers)) // an offer outlasts its instance
 	if a.outside > 0 {
 		k.Workers = append(k.Workers, "laptop")
 	}
-	d := ec2.Demand{Programs: []jobs.ProgramBacklog{k}, Handlers: jobs.Programs{p}}
+	d := ec2.Demand{Programs: []registry.ProgramBacklog{k}, Handlers: registry.Programs{p}}
 	for _, i := range a.cloud.Alive() {
 		if a.workers[i.ID] != nil {
 			d.Workers = append(d.Workers, ec2.Worker{Instance: i.ID, Lanes: 16, Rate: 16e6, SeenAt: a.now})
@@ -143,7 +144,7 @@ func (a *app) decide() {
 
 func (a *app) finish() {
 	before := len(a.running)
-	a.running = slices.DeleteFunc(a.running, func(j jobs.RunningJob) bool { return a.now.Sub(j.Since) >= a.takes })
+	a.running = slices.DeleteFunc(a.running, func(j registry.RunningJob) bool { return a.now.Sub(j.Since) >= a.takes })
 	a.ended += int64(before - len(a.running))
 }
 
@@ -163,7 +164,7 @@ func (a *app) take(worker string, slots int) (isBusy bool) {
 	}
 	for ; a.queued > 0 && held < slots; held++ {
 		a.queued--
-		a.running = append(a.running, jobs.RunningJob{Worker: worker, Since: a.now, Owner: "web"})
+		a.running = append(a.running, registry.RunningJob{Worker: worker, Since: a.now, Owner: "web"})
 	}
 	return held > 0
 }
@@ -410,7 +411,7 @@ func TestHandlers_followerKnowsTheBlockAndTheLeadersRelease(t *testing.T) {
 
 	a.deploy(works)
 	alive = []string{"a", "b"}
-	a.cfg.Runs = jobs.RunsPrograms // shares what a release without handlers shares
+	a.cfg.Runs = registry.RunsPrograms // shares what a release without handlers shares
 	a.nodes = []*ec2.Scheduler{a.node(member("a", &alive)), follower}
 	a.pass(5 * time.Minute)
 	a.expect("under a leader without handlers", 3, 0)
@@ -493,37 +494,37 @@ func TestHandlers_brokenVersionsCostBoundedLaunches(t *testing.T) {
 }
 
 func TestPlan_launchesOnlyForWhatTheFleetRuns(t *testing.T) {
-	queued := []jobs.QueuedJobs{{Count: 16}}
-	perCore := &jobs.Program{Name: "app", Version: "1", As: "web"}
-	sandboxed := jobs.ProgramBacklog{Queued: queued}
-	served := jobs.ProgramBacklog{Queued: queued, Handler: &jobs.Program{Name: "app", Version: "1", As: "web", Slots: 8}}
-	unregistered := jobs.ProgramBacklog{Unserved: jobs.UnservedJobs{Count: 300, Owner: "web"}}
+	queued := []registry.QueuedJobs{{Count: 16}}
+	perCore := &registry.Program{Name: "app", Version: "1", As: "web"}
+	sandboxed := registry.ProgramBacklog{Queued: queued}
+	served := registry.ProgramBacklog{Queued: queued, Handler: &registry.Program{Name: "app", Version: "1", As: "web", Slots: 8}}
+	unregistered := registry.ProgramBacklog{Unserved: registry.UnservedJobs{Count: 300, Owner: "web"}}
 	const add = "'workmanager program add NAME --serves k --as web --with DIR -- COMMAND'"
 	for name, c := range map[string]struct {
-		runs     jobs.FleetRuns
-		backlog  jobs.ProgramBacklog
+		runs     registry.FleetRuns
+		backlog  registry.ProgramBacklog
 		launches int
 		why      string
 	}{
-		"slots":             {runs: jobs.RunsHandlers, backlog: served, launches: 2},
-		"a slot per core":   {runs: jobs.RunsBoth, backlog: jobs.ProgramBacklog{Queued: queued, Handler: perCore}, launches: 8},
-		"sandboxed in both": {runs: jobs.RunsBoth, backlog: sandboxed, launches: 8},
+		"slots":             {runs: registry.RunsHandlers, backlog: served, launches: 2},
+		"a slot per core":   {runs: registry.RunsBoth, backlog: registry.ProgramBacklog{Queued: queued, Handler: perCore}, launches: 8},
+		"sandboxed in both": {runs: registry.RunsBoth, backlog: sandboxed, launches: 8},
 		"no handlers":       {backlog: served, why: "restart the nodes with --fleet-runs handlers or both"},
-		"no programs":       {runs: jobs.RunsHandlers, backlog: sandboxed, why: "restart the nodes with --fleet-runs both"},
+		"no programs":       {runs: registry.RunsHandlers, backlog: sandboxed, why: "restart the nodes with --fleet-runs both"},
 		"no opt-in":         {backlog: unregistered, why: "--fleet-runs handlers or both, then run " + add},
-		"unregistered":      {runs: jobs.RunsHandlers, backlog: unregistered, why: "300 jobs of kind k: no program is registered for this kind: run " + add},
-		"either sort":       {runs: jobs.RunsBoth, backlog: unregistered, why: add + "; for a command that needs no network, run 'workmanager program add k FILE'"},
-		"paused":            {backlog: jobs.ProgramBacklog{Unserved: jobs.UnservedJobs{Count: 1, Cause: jobs.UnservedPaused}}, why: "'workmanager queue resume'"},
+		"unregistered":      {runs: registry.RunsHandlers, backlog: unregistered, why: "300 jobs of kind k: no program is registered for this kind: run " + add},
+		"either sort":       {runs: registry.RunsBoth, backlog: unregistered, why: add + "; for a command that needs no network, run 'workmanager program add k FILE'"},
+		"paused":            {backlog: registry.ProgramBacklog{Unserved: registry.UnservedJobs{Count: 1, Cause: registry.UnservedPaused}}, why: "'workmanager queue resume'"},
 		"another client": {
-			runs:    jobs.RunsHandlers,
-			backlog: jobs.ProgramBacklog{Handler: perCore, Unserved: jobs.UnservedJobs{Count: 1, Cause: jobs.UnservedOtherClient, Owner: "anna"}},
+			runs:    registry.RunsHandlers,
+			backlog: registry.ProgramBacklog{Handler: perCore, Unserved: registry.UnservedJobs{Count: 1, Cause: registry.UnservedOtherClient, Owner: "anna"}},
 			why:     "app@1 serves only the jobs of client web (--as), not the jobs of client anna",
 		},
 	} {
 		cfg := ec2test.Config()
 		cfg.Runs = c.runs
 		c.backlog.Kind, c.backlog.Run = "k", time.Hour
-		in := ec2.Input{Lanes: 16, Boot: time.Minute, Programs: new(ec2.Intake).Programs(epoch, []jobs.ProgramBacklog{c.backlog})}
+		in := ec2.Input{Lanes: 16, Boot: time.Minute, Programs: new(ec2.Intake).Programs(epoch, []registry.ProgramBacklog{c.backlog})}
 		in.Shapes = ec2.Shapes{"c7a.large": {Cores: 2}}
 		for k := range cfg.Max {
 			in.Slots = append(in.Slots, ec2.Slot{Slot: k})
@@ -543,11 +544,11 @@ func TestShare_fitsWithTheOutputOfEveryHandlerProgram(t *testing.T) {
 		return text
 	}
 	var records []string
-	for i := range jobs.MaxHandlerPrograms {
+	for i := range registry.MaxHandlerPrograms {
 		records = append(records, fmt.Sprintf(`"%d":{"kind":"app%[1]d@1","instances":["a","b","c"],"revision":1,"error":%q,"stderr":%q}`, i, noise(1024), noise(2048)))
 	}
 	cfg := ec2test.Config()
-	cfg.Runs = jobs.RunsHandlers
+	cfg.Runs = registry.RunsHandlers
 	a, b := w.scheduler("a", cfg, ec2.Deps{}), w.scheduler("b", cfg, ec2.Deps{})
 	if err := a.Restore([]byte(`{"versions":{` + strings.Join(records, ",") + `}}`)); err != nil {
 		t.Fatal(err)
@@ -555,7 +556,7 @@ func TestShare_fitsWithTheOutputOfEveryHandlerProgram(t *testing.T) {
 	if err := b.Receive(w.now, a.Share(w.now)); err != nil {
 		t.Fatal(err)
 	}
-	if n := len(b.Fleet(w.now).Failures); n != jobs.MaxHandlerPrograms || a.Fleet(w.now).Failures[0].Stderr == "" {
+	if n := len(b.Fleet(w.now).Failures); n != registry.MaxHandlerPrograms || a.Fleet(w.now).Failures[0].Stderr == "" {
 		t.Errorf("the peer knows %d failures, or sharing has dropped the leader's stderr", n)
 	}
 }

@@ -8,10 +8,11 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // fixedBacklog is a backlog that no worker works on.
-type fixedBacklog []jobs.ProgramBacklog
+type fixedBacklog []registry.ProgramBacklog
 
 func (b fixedBacklog) Demand(context.Context) (ec2.Demand, error) {
 	return ec2.Demand{Programs: b}, nil
@@ -20,11 +21,11 @@ func (b fixedBacklog) Order(context.Context, ec2.Orders) error { return nil }
 
 // Guarantee: kind-limits.
 func TestPrograms_limitCapsLaunches(t *testing.T) {
-	kind := func(name string, limit jobs.KindLimit, runningElsewhere int) jobs.ProgramBacklog {
+	kind := func(name string, limit jobs.KindLimit, runningElsewhere int) registry.ProgramBacklog {
 		limit.Kind = "mail"
-		return jobs.ProgramBacklog{
+		return registry.ProgramBacklog{
 			Kind: name, Run: 30 * time.Second, Measured: true, Limit: &limit,
-			Queued: []jobs.QueuedJobs{{Count: 100_000}}, Running: make([]jobs.RunningJob, runningElsewhere),
+			Queued: []registry.QueuedJobs{{Count: 100_000}}, Running: make([]registry.RunningJob, runningElsewhere),
 		}
 	}
 	four := jobs.KindLimit{Concurrency: 4}

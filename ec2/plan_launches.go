@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // This file is the part of Plan that decides how many machines to launch, and into which slots.
@@ -218,7 +218,7 @@ func (p *planner) makeRoom(limits launchLimits) {
 
 // claimAllowance is called for a version that needs a machine. If the version has not used its allowance, this decision
 // may exceed the hourly limit by one launch.
-func (p *planner) claimAllowance(version *jobs.Program) {
+func (p *planner) claimAllowance(version *registry.Program) {
 	if p.in.Allowed[version.ID.String()] {
 		p.programs.hasAllowance = true
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // This file is the part of Plan for program jobs. A program job occupies a share of a machine, by cores or memory, and
@@ -28,7 +29,7 @@ const (
 
 // Program is the backlog and arrival rate of one kind of program job.
 type Program struct {
-	jobs.ProgramBacklog
+	registry.ProgramBacklog
 	Rate     float64       // arriving jobs per second
 	Usual    time.Duration // typical duration of an arriving job
 	Needs    jobs.Needs    // needs of the job that was last seen open
@@ -318,7 +319,7 @@ func (c *kindCounter) add(n jobs.Needs, count int64, left time.Duration, on Inst
 	})
 }
 
-func countQueued(queued []jobs.QueuedJobs) (n int64) {
+func countQueued(queued []registry.QueuedJobs) (n int64) {
 	for _, q := range queued {
 		n += q.Count
 	}

@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
 )
 
 // batch simulates jobs of one kind on a scheduler's workers, in steps of one second.
@@ -25,7 +26,7 @@ type batch struct {
 	needs         jobs.Needs
 	takes         time.Duration
 	queued, ended int64
-	running       []jobs.RunningJob
+	running       []registry.RunningJob
 	interrupted   int
 	busyAt        map[string]time.Time // of registered workers
 	given         ec2.Orders
@@ -40,14 +41,14 @@ func newBatch(t *testing.T, count int64, takes time.Duration, needs jobs.Needs) 
 }
 
 func (b *batch) Demand(context.Context) (ec2.Demand, error) {
-	k := jobs.ProgramBacklog{Kind: "tool", Run: jobs.DefaultExpect, Ended: b.ended, Running: slices.Clone(b.running)}
+	k := registry.ProgramBacklog{Kind: "tool", Run: registry.DefaultExpect, Ended: b.ended, Running: slices.Clone(b.running)}
 	if b.queued > 0 {
-		k.Queued = []jobs.QueuedJobs{{Needs: b.needs, Count: b.queued}}
+		k.Queued = []registry.QueuedJobs{{Needs: b.needs, Count: b.queued}}
 	}
 	if b.ended > 0 {
 		k.Run, k.Measured = b.takes, true
 	}
-	d := ec2.Demand{Programs: []jobs.ProgramBacklog{k}, Offers: map[string]jobs.Needs{}}
+	d := ec2.Demand{Programs: []registry.ProgramBacklog{k}, Offers: map[string]jobs.Needs{}}
 	for _, i := range b.cloud.Alive() {
 		if !b.busyAt[i.ID].IsZero() {
 			d.Workers = append(d.Workers, ec2.Worker{Instance: i.ID, Lanes: 16, Rate: 16e6, SeenAt: b.now})
@@ -88,7 +89,7 @@ func (b *batch) work(i ec2test.Instance) {
 		}
 	}
 	for ; b.queued > 0 && (own+1)*max(b.needs.Cores, 1) <= has.Cores && int64(own+1)*b.needs.Memory <= has.Memory; own++ {
-		b.queued, b.running = b.queued-1, append(b.running, jobs.RunningJob{Needs: b.needs, Worker: i.ID, Since: b.now})
+		b.queued, b.running = b.queued-1, append(b.running, registry.RunningJob{Needs: b.needs, Worker: i.ID, Since: b.now})
 	}
 	if own > 0 || b.busyAt[i.ID].IsZero() {
 		b.busyAt[i.ID] = b.now
@@ -172,7 +173,7 @@ func TestPrograms_costForecastIsWithinAFifth(t *testing.T) {
 func TestPrograms_addToTheWorkOfHashJobs(t *testing.T) {
 	cfg := ec2test.Config()
 	in := ec2.Input{Jobs: 32, Queued: 32, Capped: 32 * 300, Lanes: 16, Boot: time.Minute, Shapes: ec2.Shapes{"c7a.large": {Cores: 2}},
-		Programs: []ec2.Program{{ProgramBacklog: jobs.ProgramBacklog{Kind: "tool", Run: time.Hour, Queued: []jobs.QueuedJobs{{Count: 6}}}}}}
+		Programs: []ec2.Program{{ProgramBacklog: registry.ProgramBacklog{Kind: "tool", Run: time.Hour, Queued: []registry.QueuedJobs{{Count: 6}}}}}}
 	for k := range cfg.Max {
 		in.Slots = append(in.Slots, ec2.Slot{Slot: k})
 	}

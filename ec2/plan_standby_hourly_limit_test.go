@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 func TestNextLaunchAt_isWhenTheCountFallsBelowANonZeroLimit(t *testing.T) {
@@ -100,15 +101,17 @@ func TestPlan_holdsASpareWorkerNearTheHourlyLimitWhileWorkContinues(t *testing.T
 
 func TestPlan_expectedProgramsKeepAFittingMachineAndLaunchNone(t *testing.T) {
 	large := jobs.Needs{Cores: 4}
-	running := func(n jobs.Needs) []jobs.RunningJob { return []jobs.RunningJob{{Needs: n, Worker: "i-2", Since: noon}} }
+	running := func(n jobs.Needs) []registry.RunningJob {
+		return []registry.RunningJob{{Needs: n, Worker: "i-2", Since: noon}}
+	}
 	for name, c := range map[string]struct {
-		backlog jobs.ProgramBacklog
+		backlog registry.ProgramBacklog
 		want    string
 	}{
-		"every type fits": {jobs.ProgramBacklog{Running: running(jobs.Needs{})}, ""},
-		"one type fits":   {jobs.ProgramBacklog{Running: running(large)}, ""},
-		"limited kind":    {jobs.ProgramBacklog{Running: running(jobs.Needs{}), Limit: &jobs.KindLimit{Concurrency: 2}}, "drain i-0"},
-		"no job is open":  {jobs.ProgramBacklog{}, "drain i-0"},
+		"every type fits": {registry.ProgramBacklog{Running: running(jobs.Needs{})}, ""},
+		"one type fits":   {registry.ProgramBacklog{Running: running(large)}, ""},
+		"limited kind":    {registry.ProgramBacklog{Running: running(jobs.Needs{}), Limit: &jobs.KindLimit{Concurrency: 2}}, "drain i-0"},
+		"no job is open":  {registry.ProgramBacklog{}, "drain i-0"},
 	} {
 		cfg := planConfig()
 		in := planInput(cfg)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // This file explains why nothing is launched for a queued job, and what would change that.
@@ -15,7 +16,7 @@ const noSandbox = "the latest instances never asked for programs: check their lo
 
 // whyUnfit returns why nothing is launched for a job of a registered program, or "" if the fleet can run the job.
 // handler is nil for a sandboxed program. The text is shown to clients, not only to operators.
-func (p *planner) whyUnfit(handler *jobs.Program, n jobs.Needs) string {
+func (p *planner) whyUnfit(handler *registry.Program, n jobs.Needs) string {
 	switch {
 	case handler == nil && !p.cfg.Runs.Programs():
 		return "the program is sandboxed, and the fleet runs only handlers: restart the nodes with --fleet-runs both"
@@ -38,7 +39,7 @@ func (p *planner) whyUnfit(handler *jobs.Program, n jobs.Needs) string {
 }
 
 // blockingFailure returns the failures of a version if it is blocked, or else nil.
-func (in *Input) blockingFailure(version *jobs.Program) *VersionFailure {
+func (in *Input) blockingFailure(version *registry.Program) *VersionFailure {
 	for i := range in.Failures {
 		if f := &in.Failures[i]; f.ID == version.ID.String() && f.IsBlocked() {
 			return f
@@ -67,11 +68,11 @@ func whyBlocked(now time.Time, f *VersionFailure) string {
 func (p *planner) whyUnserved(k *Program) string {
 	u := k.Unserved
 	switch u.Cause {
-	case jobs.UnservedProblem:
+	case registry.UnservedProblem:
 		return u.Problem
-	case jobs.UnservedPaused:
+	case registry.UnservedPaused:
 		return "the jobs are paused: run 'workmanager queue resume', with --kind " + k.Kind + " if only this kind is paused"
-	case jobs.UnservedOtherClient:
+	case registry.UnservedOtherClient:
 		owner := "an operator"
 		if u.Owner != "" {
 			owner = "client " + u.Owner

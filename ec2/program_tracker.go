@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // firstRequestTimeout is how soon after registration a worker that runs programs must request a program job.
@@ -39,7 +40,7 @@ func (t *programTracker) observe(now time.Time, d Demand, toggles uint64) {
 		t.toggles, t.withoutPrograms = toggles, 0
 	}
 
-	running, waiting := map[string][]jobs.RunningJob{}, false
+	running, waiting := map[string][]registry.RunningJob{}, false
 	hasSandbox := map[string]bool{} // keyed by worker
 	for _, k := range d.Programs {
 		isSandboxed := k.Handler == nil && t.cfg.Runs.Programs()

@@ -7,6 +7,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // launchFaults returns a world in which fault decides the outcome of each launch.
@@ -35,15 +36,15 @@ func isInZoneA(c ec2test.Call) bool { return c.Subnet == "subnet-a" }
 // mixedConfig returns a fleet of two workers, which prefers a small type to a large one.
 func mixedConfig() ec2.Config {
 	c := ec2test.Config()
-	c.Max, c.Runs = 2, jobs.RunsBoth
+	c.Max, c.Runs = 2, registry.RunsBoth
 	c.Types = []string{"c7a.large", largeType}
 	c.Shapes = ec2.Shapes{"c7a.large": {Cores: 2}, largeType: {Cores: 8}}
 	c.Prices[largeType] = 0.4
 	return c
 }
 
-func largeJob() []jobs.ProgramBacklog {
-	return []jobs.ProgramBacklog{{Kind: "render", Run: time.Hour, Queued: []jobs.QueuedJobs{{Needs: jobs.Needs{Cores: 8}, Count: 1}}}}
+func largeJob() []registry.ProgramBacklog {
+	return []registry.ProgramBacklog{{Kind: "render", Run: time.Hour, Queued: []registry.QueuedJobs{{Needs: jobs.Needs{Cores: 8}, Count: 1}}}}
 }
 
 func (w *world) countLarge() (n int) {

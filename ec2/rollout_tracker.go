@@ -8,14 +8,14 @@ import (
 	"strings"
 	"time"
 
-	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 const (
 	// rolloutTTL is how long after the last request a rollout is tracked.
 	rolloutTTL = 15 * time.Second
 	// maxRollouts bounds the rollouts that are tracked at once.
-	maxRollouts = 4 * jobs.MaxHandlerPrograms
+	maxRollouts = 4 * registry.MaxHandlerPrograms
 )
 
 // rolloutTracker follows the rollouts of new handler versions that operators wait for. A caller polls either node. The
@@ -97,7 +97,7 @@ func (t *rolloutTracker) open(leads bool) (open []*rollout) {
 }
 
 // awaitedVersions returns the versions of the open rollouts.
-func (t *rolloutTracker) awaitedVersions(leads bool) (versions []*jobs.Program) {
+func (t *rolloutTracker) awaitedVersions(leads bool) (versions []*registry.Program) {
 	for _, r := range t.open(leads) {
 		versions = append(versions, t.versions.newest[r.registration])
 	}
@@ -129,7 +129,7 @@ func (t *rolloutTracker) observe(now time.Time, leads bool) {
 // versionStatus collects the state of a version on the workers that may take jobs. Each string names one worker in
 // that state, or is empty.
 type versionStatus struct {
-	version *jobs.Program
+	version *registry.Program
 
 	booting, starting, settling, ready string // for settling, see Version.IsSettling
 

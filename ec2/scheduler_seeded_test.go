@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
 )
 
 const (
@@ -113,7 +114,7 @@ func newBadDay(t *testing.T, seed uint64) *badDay {
 	c.Subnets = []ec2.Subnet{{ID: "a", Zone: "a"}, {ID: "b", Zone: "b"}, {ID: "c", Zone: "c"}}[:1+d.rng.IntN(3)]
 	c.Shapes = ec2.Shapes{"c7a.large": {Cores: 2}, "c7i.large": {Cores: 2}, largeType: {Cores: 8}}
 	c.Prices[largeType] = 0.4
-	c.Runs = jobs.RunsBoth
+	c.Runs = registry.RunsBoth
 	c.Spot = d.rng.IntN(2) == 0
 	c.Max = 1 + d.rng.IntN(5)
 	c.LaunchesPerHour *= d.rng.IntN(2) // 0 is the default limit
@@ -124,10 +125,10 @@ func newBadDay(t *testing.T, seed uint64) *badDay {
 
 	switch work := d.rng.IntN(4); {
 	case work == 0:
-		d.programs = []jobs.ProgramBacklog{d.handlerJobs("mail"), d.handlerJobs("thumbnail")}
+		d.programs = []registry.ProgramBacklog{d.handlerJobs("mail"), d.handlerJobs("thumbnail")}
 	case work == 1 && slices.Contains(c.Types, largeType):
 		d.needs.Cores = 8
-		d.programs = []jobs.ProgramBacklog{{Kind: "render", Run: time.Hour, Queued: []jobs.QueuedJobs{{Needs: d.needs, Count: 1}}}}
+		d.programs = []registry.ProgramBacklog{{Kind: "render", Run: time.Hour, Queued: []registry.QueuedJobs{{Needs: d.needs, Count: 1}}}}
 	default:
 		d.wanted = 1 + d.rng.IntN(6)
 	}
@@ -137,9 +138,9 @@ func newBadDay(t *testing.T, seed uint64) *badDay {
 }
 
 // handlerJobs returns a handler program whose jobs take three quarters of its slots on one worker.
-func (d *badDay) handlerJobs(name string) jobs.ProgramBacklog {
-	p := &jobs.Program{ID: jobs.ID{name[0]}, Name: name, Version: "1", Serves: []string{name}, Slots: 4}
-	return jobs.ProgramBacklog{Kind: name, Handler: p, Run: time.Hour, Queued: []jobs.QueuedJobs{{Count: 3}}}
+func (d *badDay) handlerJobs(name string) registry.ProgramBacklog {
+	p := &registry.Program{ID: jobs.ID{name[0]}, Name: name, Version: "1", Serves: []string{name}, Slots: 4}
+	return registry.ProgramBacklog{Kind: name, Handler: p, Run: time.Hour, Queued: []registry.QueuedJobs{{Count: 3}}}
 }
 
 // restart starts both nodes with the current settings.

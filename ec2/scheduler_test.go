@@ -24,6 +24,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
 )
 
 var epoch = time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
@@ -34,10 +35,10 @@ type world struct {
 	now      time.Time
 	rng      *rand.Rand
 	cloud    *ec2test.EC2
-	wanted   int                   // workers that the work keeps busy
-	outside  int                   // long hash jobs that workers outside the fleet hold
-	short    int                   // queued jobs of a second each
-	programs []jobs.ProgramBacklog // their queued jobs run on the oldest worker that fits
+	wanted   int                       // workers that the work keeps busy
+	outside  int                       // long hash jobs that workers outside the fleet hold
+	short    int                       // queued jobs of a second each
+	programs []registry.ProgramBacklog // their queued jobs run on the oldest worker that fits
 	// chances of a guest, a tick
 	mute, hang, die, deaf float64
 	boot                  time.Duration
@@ -115,8 +116,8 @@ func (w *world) addPrograms(d *ec2.Demand) {
 		d.Offers[i.ID] = jobs.Needs{Cores: cores}
 		for n := range d.Programs {
 			if k := &d.Programs[n]; k.Queued != nil && k.Queued[0].Needs.Cores <= cores {
-				job := jobs.RunningJob{Worker: i.ID, Needs: k.Queued[0].Needs, Since: w.now.Add(-time.Minute)}
-				k.Running = slices.Repeat([]jobs.RunningJob{job}, int(k.Queued[0].Count))
+				job := registry.RunningJob{Worker: i.ID, Needs: k.Queued[0].Needs, Since: w.now.Add(-time.Minute)}
+				k.Running = slices.Repeat([]registry.RunningJob{job}, int(k.Queued[0].Count))
 				k.Queued = nil
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // trialDelays are the waits before each trial. A version is blocked after failing on failLimit instances, and a trial is
@@ -18,9 +19,9 @@ var trialDelays = []time.Duration{15 * time.Minute, time.Hour, 4 * time.Hour}
 // for one that does not start. The leader counts the failures, saves them and shares them with its peer.
 type versionTracker struct {
 	env
-	newest   map[string]*jobs.Program // newest version of each handler program, by ID; nil before the first step
-	records  versionRecords           // only for the versions in newest
-	unlisted map[string][]Version     // reported by workers whose machines this node does not see
+	newest   map[string]*registry.Program // newest version of each handler program, by ID; nil before the first step
+	records  versionRecords               // only for the versions in newest
+	unlisted map[string][]Version         // reported by workers whose machines this node does not see
 }
 
 // nodeStatus is what the versionTracker needs to know of leadership and pauses.
@@ -58,7 +59,7 @@ type Version struct {
 
 // isRegistration reports whether v describes the registration p. It prefers the ID, because the number of a removed version may
 // be reused.
-func (v Version) isRegistration(p *jobs.Program) bool {
+func (v Version) isRegistration(p *registry.Program) bool {
 	if v.ID == "" {
 		return v.Kind == p.Kind()
 	}
@@ -66,7 +67,7 @@ func (v Version) isRegistration(p *jobs.Program) bool {
 }
 
 // isVersionOf reports whether v is any version of p's program.
-func (v Version) isVersionOf(p *jobs.Program) bool { return strings.HasPrefix(v.Kind, p.Name+"@") }
+func (v Version) isVersionOf(p *registry.Program) bool { return strings.HasPrefix(v.Kind, p.Name+"@") }
 
 // VersionFailure describes a series of failures: the instances on which a version has failed to start, one after another.
 type VersionFailure struct {
@@ -149,7 +150,7 @@ type versionHistory struct {
 	hasFailed bool      // the failure was counted
 }
 
-func (h *machineHandlers) historyOf(p *jobs.Program) *versionHistory {
+func (h *machineHandlers) historyOf(p *registry.Program) *versionHistory {
 	if h.history == nil {
 		h.history = map[jobs.ID]*versionHistory{}
 	}
@@ -160,7 +161,7 @@ func (h *machineHandlers) historyOf(p *jobs.Program) *versionHistory {
 }
 
 // findVersion returns the report on p, or the zero Version.
-func findVersion(reports []Version, p *jobs.Program) Version {
+func findVersion(reports []Version, p *registry.Program) Version {
 	if i := slices.IndexFunc(reports, func(v Version) bool { return v.isRegistration(p) }); i >= 0 {
 		return reports[i]
 	}
@@ -168,9 +169,9 @@ func findVersion(reports []Version, p *jobs.Program) Version {
 }
 
 // trackNewest records the newest versions, and drops the state of all others. It grants each new version an allowance.
-func (t *versionTracker) trackNewest(newest jobs.Programs, a *allowance) {
+func (t *versionTracker) trackNewest(newest registry.Programs, a *allowance) {
 	before := t.newest
-	t.newest = map[string]*jobs.Program{}
+	t.newest = map[string]*registry.Program{}
 	for _, p := range newest {
 		id := p.ID.String()
 		t.newest[id] = &p
@@ -198,7 +199,7 @@ func (t *versionTracker) merge(other versionRecords) {
 	for id, r := range other {
 		old, isKnown := t.records[id]
 		isRemoved := t.newest != nil && t.newest[id] == nil
-		hasRoom := isKnown || len(t.records) < 2*jobs.MaxHandlerPrograms
+		hasRoom := isKnown || len(t.records) < 2*registry.MaxHandlerPrograms
 		if !isRemoved && hasRoom && r.Revision > old.Revision {
 			t.records[id] = r
 		}
@@ -207,7 +208,7 @@ func (t *versionTracker) merge(other versionRecords) {
 
 // dropReportsWithoutID drops the reports that have no ID and match the new registration p by NAME@VERSION alone. They
 // describe a removed version whose number p has reused.
-func (t *versionTracker) dropReportsWithoutID(p *jobs.Program) {
+func (t *versionTracker) dropReportsWithoutID(p *registry.Program) {
 	drop := func(reports []Version) []Version {
 		return slices.DeleteFunc(slices.Clone(reports), func(v Version) bool { return v.ID == "" && v.isRegistration(p) })
 	}
@@ -220,7 +221,7 @@ func (t *versionTracker) dropReportsWithoutID(p *jobs.Program) {
 }
 
 // observe updates the records of the newest versions. awaited has the versions of the open rollouts.
-func (t *versionTracker) observe(now time.Time, d Demand, awaited []*jobs.Program, node nodeStatus) {
+func (t *versionTracker) observe(now time.Time, d Demand, awaited []*registry.Program, node nodeStatus) {
 	isWaiting := map[jobs.ID]bool{} // the versions that jobs or a rollout wait for
 	for _, p := range awaited {
 		isWaiting[p.ID] = true
@@ -271,7 +272,7 @@ func (t *versionTracker) observeSilence(now time.Time, m *machine, hasQueue bool
 
 // observeVersion returns the record of a version after the machines' latest reports. isWaiting means that its
 // jobs are queued, or that its rollout is awaited.
-func (t *versionTracker) observeVersion(now time.Time, p *jobs.Program, isWaiting bool, node nodeStatus) versionRecord {
+func (t *versionTracker) observeVersion(now time.Time, p *registry.Program, isWaiting bool, node nodeStatus) versionRecord {
 	r := t.records[p.ID.String()]
 	if len(r.Instances) > 0 && r.Toggles < node.toggles {
 		r = versionRecord{Revision: r.Revision + 1}
@@ -358,7 +359,7 @@ func (t *versionTracker) countFailure(now time.Time, r *versionRecord, m *machin
 
 // checkRecovery reports whether the version is ready on a machine launched after its last failure, and whether it
 // has stayed ready for registerLimit or until the machine was no longer needed.
-func (t *versionTracker) checkRecovery(now time.Time, p *jobs.Program, failedAt time.Time) (isRecovering, isProven bool) {
+func (t *versionTracker) checkRecovery(now time.Time, p *registry.Program, failedAt time.Time) (isRecovering, isProven bool) {
 	for _, m := range t.inventory.machines {
 		if m.launchedAt.Before(failedAt) || findVersion(m.handlers.versions, p).State != VersionReady {
 			continue

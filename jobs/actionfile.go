@@ -58,9 +58,9 @@ func CheckPath(where, name string) error {
 	return nil
 }
 
-// checkFiles returns an *Error unless the files fit into a single directory tree. If a.Program is a
+// CheckFiles returns an *Error unless the files fit into a single directory tree. If a.Program is a
 // path, the path must name an attached file, and is cleaned.
-func (a *Action) checkFiles() error {
+func (a *Action) CheckFiles() error {
 	if len(a.Files) == 0 && a.Program == "" {
 		return nil
 	}

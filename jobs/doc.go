@@ -9,8 +9,7 @@
 //   - [Ack] is the durability that a write requires, and [Durability] is what it got.
 //   - [Error] is an error from a node, and [CodeOf] returns its stable [Code].
 //
-// Most other names are for nodes and workers. [Broken] and the constants whose names begin with Rule
-// exist only for this project's tests.
+// Most other names are for nodes and workers.
 //
 // # Hash jobs and program jobs
 //
@@ -89,7 +88,6 @@
 //	errorkey.go    which failures have one cause; errorkey_quotes.go finds the quotations in an error
 //	filter.go      tags, and the filters that select jobs
 //	limits.go      the limits on sizes and counts; quota.go shares a table among callers
-//	owner.go       reads the caller's rights from a context
 //	text.go        helpers for text
 //
 // Hash jobs:
@@ -97,7 +95,6 @@
 //	lease.go       workers, leases and reports
 //	rungs.go       the checkpoints that a job keeps
 //	work.go        sums of iterations; sizes.go counts jobs by their remaining iterations
-//	quarantine.go  workers that have reported wrong values
 //
 // Program jobs:
 //
@@ -111,11 +108,9 @@
 //	output.go      outputs that are too large, or refused for lack of space; log.go has the stored ends of stdout and stderr
 //	group.go       groups and unique jobs; sequence.go keeps a batch's lines in order
 //	kindlimit.go   a kind's limit on concurrency and rate; rate.go parses a rate
-//	limiter.go     enforces that limit across both nodes; startlog.go counts the recent starts
 //	pause.go       paused kinds; kinddefaults.go has a kind's default options, and failurestreak.go its latest failures
 //	parent.go      the job whose handler submits
-//	program.go     registered programs; handlers.go has those that run as handlers
-//	backlog.go     the unfinished work of a kind; estimate.go predicts how long it takes
+//	estimate.go    predicts how long a kind's backlog takes
 //	invocation.go  the heartbeat of a run; source.go locates a local run's job in its journal
 //
 // Replication:
@@ -124,9 +119,5 @@
 //	feed.go        the rows of the feed, cursors and boots
 //	merge.go       merges two rows of a job
 //	brief.go       the replicated description of a program job; runstate.go has its lease and attempts
-//	parking.go     rows that wait for their blobs
-//	claim.go       the request to the peer before a lease; order.go has the one for jobs of a group
 //	obsolete.go    open rows below the floor
-//	digest.go      digests for comparing the nodes
-//	rulenames.go   the names of the rules that scripts/mutants switches off
 package jobs

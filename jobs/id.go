@@ -85,7 +85,7 @@ func (id ID) Keyed() bool { return id[6]>>4 == 8 }
 // ParseID reads an ID in its canonical form, upper or lower case.
 func ParseID(s string) (ID, error) {
 	if len(s) != 36 {
-		return ID{}, Invalid("path", "id", "value_error.uuid", "%q is not a job ID; one looks like 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801", clip(s, 64))
+		return ID{}, Invalid("path", "id", "value_error.uuid", "%q is not a job ID; one looks like 0193a2c4-7e21-7c3e-9b1a-5d2f60c4e801", Truncate(s, 64))
 	}
 	u, err := uuid.Parse(s)
 	if err != nil {

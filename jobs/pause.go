@@ -14,6 +14,9 @@ const PauseKind = "@pause"
 // CronKind marks the hidden jobs that store cron schedules.
 const CronKind = "#cron"
 
+// ProgramKind marks the hidden jobs that store registered programs.
+const ProgramKind = "@program"
+
 // Reserved reports whether rows of this kind store pauses, limits, cron schedules or the programs of
 // "program add" instead of jobs.
 func Reserved(kind string) bool {

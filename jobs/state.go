@@ -259,8 +259,8 @@ const MaxLost = 5
 // the memory of the job's home node, and is reset when that node restarts or the peer takes the job over.
 const MaxFailures = 3
 
-// clip cuts s to at most n bytes without splitting a character.
-func clip(s string, n int) string {
+// Truncate cuts s to at most n bytes without splitting a character.
+func Truncate(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}

@@ -116,9 +116,9 @@ type Arg string
 // MarshalJSON returns a string, or {"base64":"…"} for an argument that is not UTF-8.
 func (a Arg) MarshalJSON() ([]byte, error) {
 	if utf8.ValidString(string(a)) {
-		return marshal(string(a))
+		return Marshal(string(a))
 	}
-	return marshal(map[string]string{"base64": base64.StdEncoding.EncodeToString([]byte(a))})
+	return Marshal(map[string]string{"base64": base64.StdEncoding.EncodeToString([]byte(a))})
 }
 
 // UnmarshalJSON is the inverse of MarshalJSON.
@@ -144,8 +144,8 @@ func (a *Arg) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// marshal is json.Marshal without HTML escaping.
-func marshal(v any) ([]byte, error) {
+// Marshal is json.Marshal without HTML escaping.
+func Marshal(v any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -158,7 +158,7 @@ func (a Action) Encode() ([]byte, error) {
 	if a.isPlain() {
 		return encodePlainAction(a.Kind, a.Input), nil
 	}
-	b, err := marshal(a)
+	b, err := Marshal(a)
 	if err != nil {
 		return nil, fmt.Errorf("encode an action: %w", err)
 	}
@@ -252,7 +252,7 @@ func (o *Order) Job() (Job, []byte, error) {
 
 // checkFields validates an order and its action a, apart from the priority and the action's size.
 func (o *Order) checkFields(a *Action) error {
-	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), o.checkGroup(), a.checkFiles(), CheckHeaders("body", o.Headers)} {
+	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), o.checkGroup(), a.CheckFiles(), CheckHeaders("body", o.Headers)} {
 		if err != nil {
 			return err
 		}
@@ -490,7 +490,7 @@ func (t Task) Complete(now time.Time, out Content, mediaType string) Task {
 
 // CompleteLate records the output of an attempt whose lease had already ended.
 func (t Task) CompleteLate(out Content, mediaType string) Task {
-	t.Phase, t.Returned, t.Output, t.OutputType = Over, true, out, clip(mediaType, MaxNameBytes)
+	t.Phase, t.Returned, t.Output, t.OutputType = Over, true, out, Truncate(mediaType, MaxNameBytes)
 	t.TimeoutAt = time.Time{}
 	return t
 }

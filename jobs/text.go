@@ -10,7 +10,7 @@ func Clip(s string) string {
 	if len(s) <= maxLen {
 		return s
 	}
-	return clip(s, maxLen) + "…"
+	return Truncate(s, maxLen) + "…"
 }
 
 // Plural formats a count with its noun: "1 job", "12,480 jobs".

@@ -22,7 +22,7 @@ type Usage struct {
 
 // CleanHost returns name as a valid Usage.Host: at most MaxHostBytes of UTF-8, without control characters.
 func CleanHost(name string) string {
-	return clip(strings.Map(func(r rune) rune {
+	return Truncate(strings.Map(func(r rune) rune {
 		if r < ' ' || r >= 0x7f && r < 0xa0 {
 			return ' '
 		}

@@ -15,6 +15,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/hash/hashworker"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store"
 	"workmanager/node/service/fleet"
 	"workmanager/node/service/keys"
@@ -249,7 +250,7 @@ func (c Config) checkExposure() error {
 func (c Config) checkFleetRuns() error {
 	runs := c.Fleet.Runs
 	switch {
-	case runs > jobs.RunsBoth:
+	case runs > registry.RunsBoth:
 		return fmt.Errorf("--fleet-runs must be programs, handlers or both: %d given", runs)
 	case !runs.Handlers():
 		return nil

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/node/service/fleet"
 )
 
@@ -16,7 +16,7 @@ func TestValidate_handlersNeedAFleetAndKeys(t *testing.T) {
 		"<nil>":         {fleet.Process, "keys/a"},
 	} {
 		cfg := Default()
-		cfg.Fleet, cfg.Keys.Dir = fleet.Config{Kind: c.fleet, Runs: jobs.RunsBoth}, c.keys
+		cfg.Fleet, cfg.Keys.Dir = fleet.Config{Kind: c.fleet, Runs: registry.RunsBoth}, c.keys
 		if got := fmt.Sprint(cfg.Validate()); !strings.Contains(got, want) {
 			t.Errorf("Validate() = %s, want %s", got, want)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -210,7 +211,7 @@ func TestHeartbeat_clientNeitherSeesNorStopsRunsOfOthers(t *testing.T) {
 		beat := jobs.Invocation{InvocationKey: jobs.InvocationKey{Owner: "ann", Run: "nap~1", ID: "1"}, Kind: "nap", Total: 25}
 		jobstest.Must(b.Heartbeat(t.Context(), beat))
 		for _, name := range []string{"bob", "ann"} {
-			ctx, isOwner := jobs.WithView(jobs.WithOwner(t.Context(), name), name), name == "ann"
+			ctx, isOwner := rights.WithView(rights.WithOwner(t.Context(), name), name), name == "ann"
 			for _, f := range []jobs.Filter{{}, {Owner: "ann"}} {
 				if runs := jobstest.Must(b.Runs(ctx, f, 5)).Runs; (len(runs) > 0) != isOwner || (jobstest.Must(b.Totals(ctx, f)).Queued > 0) != isOwner {
 					t.Errorf("%s sees %+v", name, runs)

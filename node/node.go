@@ -16,6 +16,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/jobs"
 	"workmanager/jobs/lib/disk"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/browse"
 	"workmanager/node/service/fleet"
@@ -246,7 +247,7 @@ func (n *Node) gossip() error {
 // newID returns a job's ID: derived from the Idempotency-Key and the owner, or else random.
 func (n *Node) newID(ctx context.Context, key string) (jobs.ID, error) {
 	if key != "" {
-		return jobs.KeyID(n.cfg.Cluster, jobs.OwnerOf(ctx), key), nil
+		return jobs.KeyID(n.cfg.Cluster, rights.OwnerOf(ctx), key), nil
 	}
 	return jobs.NewID(n.now(), rand.Reader)
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 )
 
@@ -113,7 +114,7 @@ func TestRoundRobin(t *testing.T) {
 	})
 
 	runOnPair(t, "an upload of another client is not copied", false, func(t *testing.T, d *nodePair) {
-		alice, bob := jobs.WithOwner(t.Context(), "alice"), jobs.WithOwner(t.Context(), "bob")
+		alice, bob := rights.WithOwner(t.Context(), "alice"), rights.WithOwner(t.Context(), "bob")
 		u, err := d.a.tasks.Blobs.Receive(alice, strings.NewReader("secret"))
 		if err != nil {
 			t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/rights"
 	"workmanager/node/service/fleet"
 	"workmanager/node/service/status"
 	"workmanager/web/api"
@@ -63,7 +64,7 @@ func TestStatus_hidesCloudErrorsFromClients(t *testing.T) {
 			if !strings.Contains(st.Forecast.Reason+st.Fleet.Paused, c.code) {
 				t.Errorf("an operator does not see the message of EC2: %q, %q", st.Forecast.Reason, st.Fleet.Paused)
 			}
-			client, err := reader.Explain(jobs.WithOwner(t.Context(), "ci"), id)
+			client, err := reader.Explain(rights.WithOwner(t.Context(), "ci"), id)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -15,6 +15,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/rights"
 )
 
 // kindsLoad is a backlog of many kinds. Each owner has a group in each kind, with a released job and a held one.
@@ -54,7 +55,7 @@ func newLoadedNode(tb testing.TB, load kindsLoad, kinds int) *loadedNode {
 		for i := 0; load.asksByKind && i < kinds; i++ {
 			q.Kinds = append(q.Kinds, fmt.Sprint("k", i))
 		}
-		_, err := n.tasks.Dispatcher.Lease(jobs.WithView(tb.Context(), owner), q)
+		_, err := n.tasks.Dispatcher.Lease(rights.WithView(tb.Context(), owner), q)
 		jobstest.Check(n.tb, err)
 	}
 	var first []jobs.ID

@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/lib/ctxtime"
+	"workmanager/jobs/replica"
 	"workmanager/sync/wire"
 )
 
@@ -30,7 +31,7 @@ const (
 )
 
 // maxBlobFetches is the number of concurrent fetches per size class.
-var maxBlobFetches = [jobs.SizeClasses]int{16, 8, 2}
+var maxBlobFetches = [replica.SizeClasses]int{16, 8, 2}
 
 var blobBuffers = sync.Pool{New: func() any { return new([256 << 10]byte) }}
 
@@ -61,7 +62,7 @@ func (s *server) serveBlob(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	offer, err := s.blobs.Offer(r.Context(), jobs.Want{ID: in.Job, Sum: jobs.Value(in.Sum), Size: in.Size})
+	offer, err := s.blobs.Offer(r.Context(), replica.Want{ID: in.Job, Sum: jobs.Value(in.Sum), Size: in.Size})
 	switch {
 	case err != nil:
 		s.writeError(w, err)
@@ -118,8 +119,8 @@ func (b *blobFetcher) fetchBlobs(ctx context.Context) {
 
 	var all sync.WaitGroup
 	defer all.Wait()
-	var busy [jobs.SizeClasses]int
-	inFlight, ended := map[jobs.Value]bool{}, make(chan jobs.Want)
+	var busy [replica.SizeClasses]int
+	inFlight, ended := map[jobs.Value]bool{}, make(chan replica.Want)
 	t := time.NewTicker(roundsInterval)
 	defer t.Stop()
 
@@ -163,7 +164,7 @@ func (b *blobFetcher) fetchBlobs(ctx context.Context) {
 }
 
 // fetchBlob requests one blob from the peer and stores the response.
-func (b *blobFetcher) fetchBlob(ctx context.Context, want jobs.Want) error {
+func (b *blobFetcher) fetchBlob(ctx context.Context, want replica.Want) error {
 	offer, err := b.openBlob(ctx, want)
 	if err == nil {
 		var changed []jobs.Changed
@@ -184,7 +185,7 @@ func (b *blobFetcher) Content(ctx context.Context, id jobs.ID, c jobs.Content) (
 	if !b.peer.Connected() {
 		return nil, ErrNoPeer
 	}
-	offer, err := b.openBlob(ctx, jobs.Want{ID: id, Sum: c.Sum, Size: c.Size})
+	offer, err := b.openBlob(ctx, replica.Want{ID: id, Sum: c.Sum, Size: c.Size})
 	if err == nil && offer.Body == nil {
 		err = fs.ErrNotExist
 	}
@@ -192,7 +193,7 @@ func (b *blobFetcher) Content(ctx context.Context, id jobs.ID, c jobs.Content) (
 }
 
 // openBlob is requestBlob with a timeout, which also applies to each read of the body.
-func (b *blobFetcher) openBlob(ctx context.Context, want jobs.Want) (jobs.Offer, error) {
+func (b *blobFetcher) openBlob(ctx context.Context, want replica.Want) (replica.Offer, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	watchdog := time.AfterFunc(blobTimeout+transferTime(want.Size), func() { cancel(errPeerTimeout) })
 	offer, err := b.requestBlob(ctx, want)
@@ -201,44 +202,44 @@ func (b *blobFetcher) openBlob(ctx context.Context, want jobs.Want) (jobs.Offer,
 		cancel(nil)
 		return offer, err
 	}
-	return jobs.Offer{Body: timeoutBody{offer.Body, watchdog, cancel}}, nil
+	return replica.Offer{Body: timeoutBody{offer.Body, watchdog, cancel}}, nil
 }
 
-func (b *blobFetcher) requestBlob(ctx context.Context, want jobs.Want) (jobs.Offer, error) {
+func (b *blobFetcher) requestBlob(ctx context.Context, want replica.Want) (replica.Offer, error) {
 	addr := b.peer.peerAddr()
 	if addr == "" {
-		return jobs.Offer{}, ErrNoPeer
+		return replica.Offer{}, ErrNoPeer
 	}
 
 	resp, err := b.net.send(ctx, http.MethodPost, b.net.url(addr, "/peer/content"), blobCall{caller: b.net.caller, Job: want.ID, Sum: want.Sum[:], Size: want.Size})
 	if err != nil {
-		return jobs.Offer{}, err
+		return replica.Offer{}, err
 	}
 	if resp.StatusCode == http.StatusOK && resp.Header.Get("Content-Type") == mediaBlob {
-		return jobs.Offer{Body: resp.Body}, nil
+		return replica.Offer{Body: resp.Body}, nil
 	}
 
 	defer resp.Body.Close() //nolint:errcheck // read-only
 	switch resp.StatusCode {
 	case http.StatusNoContent:
-		return jobs.Offer{}, nil
+		return replica.Offer{}, nil
 	case http.StatusOK:
 		kind, payload, err := wire.NewFrameReader(resp.Body).Next()
 		if err == nil && kind != wire.KindRow {
 			err = errInvalidResponse
 		}
 		if err != nil {
-			return jobs.Offer{}, err
+			return replica.Offer{}, err
 		}
 
 		row, err := wire.DecodeRow(payload)
 		if err == nil && row.Job.ID != want.ID {
 			err = errInvalidResponse
 		}
-		return jobs.Offer{Row: &row}, err
+		return replica.Offer{Row: &row}, err
 	}
 
-	return jobs.Offer{}, readRefusal(resp)
+	return replica.Offer{}, readRefusal(resp)
 }
 
 // timeoutBody cancels a request if a read of its response stalls.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/sync/wire"
 )
 
@@ -18,11 +19,11 @@ import (
 type Comparer interface {
 	// Cuts returns the times at which to split a range. Digest returns one checksum for all compared rows of a range, and
 	// Sums one checksum per row. Digest and Sums read at most limit rows and return false if more exist.
-	Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]int64, error)
-	Digest(ctx context.Context, in jobs.Range, filter jobs.Settled, limit int) (jobs.Digest, bool, error)
-	Sums(ctx context.Context, in jobs.Range, filter jobs.Settled, limit int) ([]jobs.RowSum, bool, error)
+	Cuts(ctx context.Context, in replica.Range, every, limit int) ([]int64, error)
+	Digest(ctx context.Context, in replica.Range, filter replica.Settled, limit int) (replica.Digest, bool, error)
+	Sums(ctx context.Context, in replica.Range, filter replica.Settled, limit int) ([]replica.RowSum, bool, error)
 	// Standings returns each row and whether it is missing, damaged or still changing, in the order of ids.
-	Standings(ctx context.Context, ids []jobs.ID, filter jobs.Settled) ([]jobs.Standing, error)
+	Standings(ctx context.Context, ids []jobs.ID, filter replica.Settled) ([]replica.Standing, error)
 	// Recount corrects the store's counters. Adopt replaces damaged rows with the given rows from the peer.
 	// Resend assigns new lseqs to those of the given rows whose lseq is at or below upto, so that the feed carries them again.
 	Recount(ctx context.Context) error
@@ -109,15 +110,15 @@ const notConnected = "the nodes are not connected"
 // comparableRows returns a filter for the rows to compare: those that the peer has confirmed, and that have not changed
 // for the duration "age". The filter uses the later of this node's floor and the argument floor (in Unix microseconds).
 // The second result is false if this node has run for less than that duration.
-func (co *core) comparableRows(now time.Time, age time.Duration, floor int64) (jobs.Settled, bool) {
+func (co *core) comparableRows(now time.Time, age time.Duration, floor int64) (replica.Settled, bool) {
 	mine, _ := co.store.Floor()
 	co.mu.Lock()
 	defer co.mu.Unlock()
 	isOldEnough := now.Add(-age) // rows that have not changed since this time are old enough
 	if len(co.headHistory.list) == 0 || co.headHistory.list[0].at.After(isOldEnough) {
-		return jobs.Settled{}, false
+		return replica.Settled{}, false
 	}
-	filter := jobs.Settled{Upto: min(co.headHistory.before(isOldEnough), co.state.peerCursor.At), Floor: mine}
+	filter := replica.Settled{Upto: min(co.headHistory.before(isOldEnough), co.state.peerCursor.At), Floor: mine}
 	if from := co.out.peerParkedFrom; from > 0 { // later rows may differ until their blobs arrive
 		filter.Upto = min(filter.Upto, from-1)
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/sync/wire"
 )
 
@@ -15,10 +16,10 @@ import (
 // Dispatcher is the part of a node that leases program jobs, as seen by the peer.
 type Dispatcher interface {
 	// Claim reports which claims (requests to lease a job) are the first for their attempt.
-	Claim(claims []jobs.Claim) []bool
+	Claim(claims []replica.Claim) []bool
 	// Admit frees the released permits, and grants or denies the requested ones. A permit lets one job start under the limit
 	// of its kind.
-	Admit(ctx context.Context, requested, released []jobs.Permit) ([]jobs.Admission, error)
+	Admit(ctx context.Context, requested, released []replica.Permit) ([]replica.Admission, error)
 	// Exchange records the peer's Dispatch and returns this node's.
 	Exchange(ctx context.Context, theirs Dispatch) (Dispatch, error)
 	// ExchangeRuns records the peer's Runs and returns this node's.
@@ -39,7 +40,7 @@ type Dispatch struct {
 	OmitsWorkers   bool   `json:"omits_workers,omitempty"`
 
 	// Starts has the recent job starts of each rate-limited kind, for a peer that has missed some.
-	Starts map[string][]jobs.Starts `json:"starts,omitempty"`
+	Starts map[string][]replica.Starts `json:"starts,omitempty"`
 
 	// VacantWorkers names the fleet's workers that have a free slot, grouped by the jobs that they ask for.
 	VacantWorkers map[string][]string `json:"vacant_workers,omitempty"`
@@ -47,13 +48,13 @@ type Dispatch struct {
 
 type claimCall struct {
 	caller
-	Claims []jobs.Claim `json:"claims"`
+	Claims []replica.Claim `json:"claims"`
 }
 
 type admitCall struct {
 	caller
-	Wanted   []jobs.Permit `json:"wanted,omitempty"`
-	Released []jobs.Permit `json:"released,omitempty"`
+	Wanted   []replica.Permit `json:"wanted,omitempty"`
+	Released []replica.Permit `json:"released,omitempty"`
 }
 
 func (admitCall) MaxBody() int64 { return 8 << 20 }
@@ -67,20 +68,20 @@ func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 
 // Admit gives the released permits back to the peer, and asks for the requested ones. If the peer does not respond,
 // all requested permits are granted.
-func (cl *client) Admit(ctx context.Context, requested, released []jobs.Permit) []jobs.Admission {
+func (cl *client) Admit(ctx context.Context, requested, released []replica.Permit) []replica.Admission {
 	if len(requested)+len(released) > 0 && cl.peer.Connected() {
-		var admissions []jobs.Admission
+		var admissions []replica.Admission
 		err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/admit", admitCall{cl.net.caller, requested, released}, &admissions)
 		if err == nil && len(admissions) == len(requested) {
 			return admissions
 		}
 	}
-	return make([]jobs.Admission, len(requested))
+	return make([]replica.Admission, len(requested))
 }
 
 // Claim reports which claims the peer grants, or nil if this node is the arbiter or the peer does not
 // respond.
-func (cl *client) Claim(ctx context.Context, claims []jobs.Claim) (first []bool) {
+func (cl *client) Claim(ctx context.Context, claims []replica.Claim) (first []bool) {
 	if len(claims) == 0 || !cl.peer.Connected() || cl.pair.IsArbiter() {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/sync/wire"
 )
 
@@ -18,12 +19,12 @@ import (
 // effectQueue holds the effects to send to the peer, which are numbered consecutively. The field "first" counts
 // those already acknowledged and removed. core.mu guards the queue.
 type effectQueue struct {
-	list  []jobs.Effect
+	list  []replica.Effect
 	first uint64
 }
 
 // next returns the effects for the next request, and the number of the last effect.
-func (f *effectQueue) next() ([]jobs.Effect, uint64) {
+func (f *effectQueue) next() ([]replica.Effect, uint64) {
 	n := min(len(f.list), wire.MaxEffects)
 	return f.list[:n:n], f.first + uint64(n)
 }
@@ -54,18 +55,18 @@ func (co *core) queueEffects(rows []jobs.Row) {
 			continue
 		}
 		if !co.blobs.Parked(r.Job.ID) {
-			co.effects.list = append(co.effects.list, jobs.Effect{ID: r.Job.ID, Rank: r.Job.Rank})
+			co.effects.list = append(co.effects.list, replica.Effect{ID: r.Job.ID, Rank: r.Job.Rank})
 		}
 	}
 }
 
 // withoutParked omits a job's effect if a later version of the job was parked after the effect was queued. The peer would
 // mistake the effect for a confirmation of the later version.
-func (co *core) withoutParked(list []jobs.Effect) []jobs.Effect {
+func (co *core) withoutParked(list []replica.Effect) []replica.Effect {
 	if !co.parking().Any() {
 		return list
 	}
-	return slices.DeleteFunc(slices.Clone(list), func(f jobs.Effect) bool { return co.blobs.Parked(f.ID) })
+	return slices.DeleteFunc(slices.Clone(list), func(f replica.Effect) bool { return co.blobs.Parked(f.ID) })
 }
 
 // AcknowledgeApplied queues the effects of rows whose last missing blob has arrived.
@@ -94,9 +95,9 @@ func (co *core) hasCaughtUp() bool {
 	return co.state.complete && !lostFile && p.Oldest >= co.initialParkedEnd // all parked rows came after the first full read
 }
 
-func (co *core) parking() jobs.Parking {
+func (co *core) parking() replica.Parking {
 	if co.blobs == nil {
-		return jobs.Parking{}
+		return replica.Parking{}
 	}
 	return co.blobs.Parking()
 }
@@ -148,7 +149,7 @@ func (s *server) serveWake(w http.ResponseWriter, r *http.Request) {
 // releaseEffects confirms the writes whose rows the peer has applied. The peer has read up to c. An effect counts only
 // if c covers the awaited version; otherwise it is about an earlier version. The rank alone cannot tell the two apart,
 // because a job has the same rank before a failure and after the retry. mu is held.
-func (o *outbound) releaseEffects(list []jobs.Effect, c jobs.Cursor) {
+func (o *outbound) releaseEffects(list []replica.Effect, c jobs.Cursor) {
 	for _, f := range list {
 		for it := o.waiters.byID[f.ID]; it != nil; {
 			next := it.next

@@ -5,7 +5,7 @@ package sync
 import (
 	"testing"
 
-	"workmanager/jobs"
+	"workmanager/jobs/mutant"
 )
 
 // TestPauseMutants requires checkPause to fail if the node does not notice pauses.
@@ -13,11 +13,11 @@ func TestPauseMutants(t *testing.T) {
 	if err := checkPause(t); err != nil {
 		t.Fatalf("fails without a mutant: %v", err)
 	}
-	jobs.Break = jobs.RulePausedIsBehind
-	defer func() { jobs.Break = "" }()
+	mutant.Break = mutant.RulePausedIsBehind
+	defer func() { mutant.Break = "" }()
 	if err := checkPause(t); err == nil {
-		t.Errorf("mutant %s was not caught", jobs.Break)
+		t.Errorf("mutant %s was not caught", mutant.Break)
 	} else {
-		t.Logf("mutant %s: %v", jobs.Break, err)
+		t.Logf("mutant %s: %v", mutant.Break, err)
 	}
 }

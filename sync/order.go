@@ -4,25 +4,25 @@ import (
 	"context"
 	"net/http"
 
-	"workmanager/jobs"
+	"workmanager/jobs/replica"
 )
 
 // OrderConfirmer is an optional part of a Dispatcher. It answers the peer's AskOrder.
 type OrderConfirmer interface {
-	ConfirmOrder(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.OrderAnswer, error)
+	ConfirmOrder(ctx context.Context, questions []replica.OrderQuestion) ([]replica.OrderAnswer, error)
 }
 
 type orderCall struct {
 	caller
-	Questions []jobs.OrderQuestion `json:"questions"`
+	Questions []replica.OrderQuestion `json:"questions"`
 }
 
 func (orderCall) MaxBody() int64 { return 8 << 20 }
 
 // AskOrder asks the peer whether jobs of groups may start, and returns one answer per question.
 // The error wraps ErrNoPeer if the peer does not respond.
-func (e *Engine) AskOrder(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.OrderAnswer, error) {
-	var answers []jobs.OrderAnswer
+func (e *Engine) AskOrder(ctx context.Context, questions []replica.OrderQuestion) ([]replica.OrderAnswer, error) {
+	var answers []replica.OrderAnswer
 	if err := e.net.call(ctx, stealTimeout, http.MethodPost, "/peer/order", orderCall{e.net.caller, questions}, &answers); err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/quarantine"
 	"workmanager/sync/wire"
 )
 
@@ -19,9 +20,9 @@ import (
 // Quarantiner is the optional part of a Host for sharing quarantines, and is safe for concurrent use.
 type Quarantiner interface {
 	// Quarantines returns the rows, which must not be modified, and their sum.
-	Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum)
+	Quarantines() ([]quarantine.Record, quarantine.Sum)
 	// TakeQuarantines merges rows of the peer with the local ones.
-	TakeQuarantines(ctx context.Context, rows []jobs.Quarantine) error
+	TakeQuarantines(ctx context.Context, rows []quarantine.Record) error
 }
 
 const (
@@ -49,10 +50,10 @@ type quarantineSharer struct {
 
 // sharingRound is the outcome of the last round of sharing.
 type sharingRound struct {
-	boot         jobs.ID            // the peer's boot
-	sum          jobs.QuarantineSum // checksum of the rows that both nodes hold; zero if the round failed
-	next         time.Time          // earliest time of the next comparison, unless something changes
-	attemptedSum jobs.QuarantineSum // checksum of the rows that this node tried to send
+	boot         jobs.ID        // the peer's boot
+	sum          quarantine.Sum // checksum of the rows that both nodes hold; zero if the round failed
+	next         time.Time      // earliest time of the next comparison, unless something changes
+	attemptedSum quarantine.Sum // checksum of the rows that this node tried to send
 }
 
 // QuarantineCall is POST /peer/quarantine: rows of the caller and the sum of
@@ -86,14 +87,14 @@ type wireQuarantine struct {
 	Right  string  `json:"right,omitempty"`
 }
 
-func toWire(q jobs.Quarantine) wireQuarantine {
+func toWire(q quarantine.Record) wireQuarantine {
 	return wireQuarantine{Worker: q.Worker, Inside: q.Inside, Turn: q.Turn, Barred: q.Barred, Since: wire.Micros(q.Since), Node: q.Node, By: q.By,
 		Reason: q.Reason, ID: q.ID, Done: q.Done, Said: q.Said.String(), Right: q.Right.String()}
 }
 
 // row decodes a row, or returns an error if the row is invalid.
-func (w wireQuarantine) row() (jobs.Quarantine, error) {
-	q := jobs.Quarantine{Subject: jobs.Subject{Worker: w.Worker, Inside: w.Inside}, Turn: w.Turn, Barred: w.Barred, Node: w.Node, By: w.By,
+func (w wireQuarantine) row() (quarantine.Record, error) {
+	q := quarantine.Record{Subject: quarantine.Subject{Worker: w.Worker, Inside: w.Inside}, Turn: w.Turn, Barred: w.Barred, Node: w.Node, By: w.By,
 		Reason: w.Reason, ID: w.ID, Done: w.Done}
 	var err error
 	if q.Since, err = wire.FromMicros(w.Since); err != nil {
@@ -101,7 +102,7 @@ func (w wireQuarantine) row() (jobs.Quarantine, error) {
 	}
 
 	for _, p := range []struct {
-		to   *jobs.Print
+		to   *quarantine.Print
 		text string
 	}{{&q.Said, w.Said}, {&q.Right, w.Right}} {
 		b, err := hex.DecodeString(p.text)
@@ -116,8 +117,8 @@ func (w wireQuarantine) row() (jobs.Quarantine, error) {
 
 // readQuarantines decodes the valid rows: an invalid one must not block the
 // others.
-func (qs *quarantineSharer) readQuarantines(rows []wireQuarantine) []jobs.Quarantine {
-	out := make([]jobs.Quarantine, 0, len(rows))
+func (qs *quarantineSharer) readQuarantines(rows []wireQuarantine) []quarantine.Record {
+	out := make([]quarantine.Record, 0, len(rows))
 	for _, w := range rows {
 		q, err := w.row()
 		if err != nil {
@@ -199,7 +200,7 @@ func (qs *quarantineSharer) Quarantine(ctx context.Context, ask func(context.Con
 				if errors.Is(err, ErrNoPeer) {
 					wait = quarantineRetry
 				}
-				qs.recordSharing(boot, sum, jobs.QuarantineSum{}, wait)
+				qs.recordSharing(boot, sum, quarantine.Sum{}, wait)
 				return false, err
 			}
 		}
@@ -218,13 +219,13 @@ func (qs *quarantineSharer) Quarantine(ctx context.Context, ask func(context.Con
 		mustSendRows = true
 	}
 
-	qs.recordSharing(boot, sum, jobs.QuarantineSum{}, quarantineInterval)
+	qs.recordSharing(boot, sum, quarantine.Sum{}, quarantineInterval)
 	return false, nil
 }
 
 // recordSharing records the outcome of a round: the checksum of the rows that this node tried to send, the checksum of
 // the rows that both nodes hold, and when to compare again.
-func (qs *quarantineSharer) recordSharing(boot jobs.ID, tried, both jobs.QuarantineSum, wait time.Duration) {
+func (qs *quarantineSharer) recordSharing(boot jobs.ID, tried, both quarantine.Sum, wait time.Duration) {
 	now := qs.now()
 	qs.mu.Lock()
 	defer qs.mu.Unlock()

@@ -11,36 +11,36 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/quarantine"
 	"workmanager/sync/wire"
 )
 
 // doubtful is a host that keeps quarantines.
 type doubtful struct {
 	stubHost
-	rows map[jobs.Subject]jobs.Quarantine
+	rows map[quarantine.Subject]quarantine.Record
 	fail error
 }
 
-func (h *doubtful) Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum) {
+func (h *doubtful) Quarantines() ([]quarantine.Record, quarantine.Sum) {
 	rows := slices.Collect(maps.Values(h.rows))
-	return rows, jobs.SumQuarantines(rows)
+	return rows, quarantine.SumOf(rows)
 }
 
-func (h *doubtful) TakeQuarantines(_ context.Context, rows []jobs.Quarantine) error {
+func (h *doubtful) TakeQuarantines(_ context.Context, rows []quarantine.Record) error {
 	if h.fail != nil {
 		return h.fail
 	}
 	for _, q := range rows {
-		h.rows[q.Subject] = jobs.MergeQuarantines(h.rows[q.Subject], q)
+		h.rows[q.Subject] = quarantine.Merge(h.rows[q.Subject], q)
 	}
 	return nil
 }
 
 func (h *doubtful) change(r *rand.Rand, node, worker string) {
-	s := jobs.Subject{Worker: worker}
-	h.rows[s] = h.rows[s].Next(jobs.Quarantine{Subject: s, Barred: r.IntN(2) == 0, Node: node, Reason: "<\"&>", Since: time.UnixMicro(1e15 + r.Int64N(1e6)), Said: jobs.Print{1, byte(r.IntN(256))}})
+	s := quarantine.Subject{Worker: worker}
+	h.rows[s] = h.rows[s].Next(quarantine.Record{Subject: s, Barred: r.IntN(2) == 0, Node: node, Reason: "<\"&>", Since: time.UnixMicro(1e15 + r.Int64N(1e6)), Said: quarantine.Print{1, byte(r.IntN(256))}})
 }
 
 // TestQuarantines_are_shared: one round, started by either node, makes both
@@ -51,7 +51,7 @@ func TestQuarantines_are_shared(t *testing.T) {
 	c := &clock{}
 	for seed := range uint64(8) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		hosts := [2]*doubtful{{rows: map[jobs.Subject]jobs.Quarantine{}}, {rows: map[jobs.Subject]jobs.Quarantine{}}}
+		hosts := [2]*doubtful{{rows: map[quarantine.Subject]quarantine.Record{}}, {rows: map[quarantine.Subject]quarantine.Record{}}}
 		var nodes [2]*Engine
 		calls, carried := 0, 0
 		for n := range nodes {
@@ -110,7 +110,7 @@ func TestQuarantines_are_shared(t *testing.T) {
 // block the others, and a row that cannot be stored is an error.
 func TestQuarantines_of_a_bad_peer(t *testing.T) {
 	c := &clock{}
-	h := &doubtful{rows: map[jobs.Subject]jobs.Quarantine{}}
+	h := &doubtful{rows: map[quarantine.Subject]quarantine.Record{}}
 	e := New(Config{Node: "a", Cluster: "c", Now: c.now}, newShelf(1), h)
 	good := wireQuarantine{Worker: "w", Turn: 1, Barred: true, Since: 1e15, Said: "0102030405060708"}
 	call := QuarantineCall{Rows: []wireQuarantine{good}}
@@ -124,7 +124,7 @@ func TestQuarantines_of_a_bad_peer(t *testing.T) {
 		call.Rows = append(call.Rows, bad)
 	}
 	reply, err := e.Quarantined(t.Context(), &call)
-	if err != nil || len(h.rows) != 1 || !h.rows[jobs.Subject{Worker: "w"}].Barred || len(reply.Rows) != 1 || reply.Rows[0] != good {
+	if err != nil || len(h.rows) != 1 || !h.rows[quarantine.Subject{Worker: "w"}].Barred || len(reply.Rows) != 1 || reply.Rows[0] != good {
 		t.Errorf("%+v, %v; holds %v", reply, err, h.rows)
 	}
 	h.fail = errors.New("disk")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // Some state is never replicated: an upload not yet used by a job, the progress of a bulk action, a
@@ -65,7 +66,7 @@ func (cl *client) query(ctx context.Context, topic, arg string, shouldWait func(
 		}
 		cancel(errPeerTimeout)
 	})
-	body, err := cl.sendQuery(ctx, queryCall{cl.net.caller, topic, arg, jobs.OwnerOf(ctx), jobs.ViewOf(ctx)})
+	body, err := cl.sendQuery(ctx, queryCall{cl.net.caller, topic, arg, rights.OwnerOf(ctx), rights.ViewOf(ctx)})
 	watchdog.Stop()
 	if err == nil {
 		return timeoutBody{body, watchdog, cancel}, nil
@@ -115,7 +116,7 @@ func (s *server) serveQuery(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	body, err := handler(jobs.WithView(jobs.WithOwner(r.Context(), in.Owner), in.View), in.Arg)
+	body, err := handler(rights.WithView(rights.WithOwner(r.Context(), in.Owner), in.View), in.Arg)
 	if refused, ok := errors.AsType[*jobs.Error](err); ok {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusUnprocessableEntity)

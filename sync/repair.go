@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/sync/wire"
 )
 
@@ -103,7 +104,7 @@ func (w *comparison) callPeer(ctx context.Context, call SummaryCall) (SummaryRep
 }
 
 // localFilter returns the filter that selects the rows to compare on this node.
-func (w *comparison) localFilter() (jobs.Settled, error) {
+func (w *comparison) localFilter() (replica.Settled, error) {
 	filter, ok := w.rp.core.comparableRows(w.rp.now(), w.age, w.floor)
 	if !ok {
 		return filter, wire.Refusef(wire.RefusedRound, "the clock was set back")
@@ -139,7 +140,7 @@ func (w *comparison) nextRanges(ctx context.Context) error {
 	if last > 0 {
 		return nil
 	}
-	cuts, err := w.rows.Cuts(ctx, jobs.Range{From: w.bounds[last], To: math.MaxInt64}, rangeRows, maxRangesPerCall)
+	cuts, err := w.rows.Cuts(ctx, replica.Range{From: w.bounds[last], To: math.MaxInt64}, rangeRows, maxRangesPerCall)
 	if err != nil {
 		return err
 	}
@@ -159,7 +160,7 @@ func (w *comparison) compareRanges(ctx context.Context, bounds *[]int64, isTopLe
 	}
 
 	if len(reply.Cuts) > 0 {
-		if err := checkCuts(reply.Cuts, jobs.Range{From: batch[0], To: batch[1]}, splitParts); err != nil {
+		if err := checkCuts(reply.Cuts, replica.Range{From: batch[0], To: batch[1]}, splitParts); err != nil {
 			return err
 		}
 		*bounds = slices.Insert(slices.Clone(*bounds), 1, reply.Cuts...)
@@ -171,7 +172,7 @@ func (w *comparison) compareRanges(ctx context.Context, bounds *[]int64, isTopLe
 	}
 
 	for i, theirs := range reply.Digests {
-		in := jobs.Range{From: batch[i], To: batch[i+1]}
+		in := replica.Range{From: batch[i], To: batch[i+1]}
 		filter, err := w.localFilter()
 		if err != nil {
 			return err
@@ -185,7 +186,7 @@ func (w *comparison) compareRanges(ctx context.Context, bounds *[]int64, isTopLe
 			w.status.Ranges++
 			w.status.Rows += mine.Rows
 		}
-		if mine != (jobs.Digest{Rows: theirs.Rows, Sum: uint64(theirs.Hi)<<32 | uint64(theirs.Lo)}) {
+		if mine != (replica.Digest{Rows: theirs.Rows, Sum: uint64(theirs.Hi)<<32 | uint64(theirs.Lo)}) {
 			if err := w.narrowRange(ctx, in, mine.Rows, theirs.Rows); err != nil {
 				return err
 			}
@@ -201,7 +202,7 @@ func (w *comparison) compareRanges(ctx context.Context, bounds *[]int64, isTopLe
 }
 
 // checkCuts checks that the cuts returned by the peer ascend, lie inside the range and number at most limit.
-func checkCuts(cuts []int64, in jobs.Range, limit int) error {
+func checkCuts(cuts []int64, in replica.Range, limit int) error {
 	at := in.From
 	for _, c := range cuts {
 		if c <= at || c >= in.To {
@@ -216,7 +217,7 @@ func checkCuts(cuts []int64, in jobs.Range, limit int) error {
 }
 
 // narrowRange narrows down a range that differs, by splitting it or by comparing it row by row.
-func (w *comparison) narrowRange(ctx context.Context, in jobs.Range, mine, theirs int64) error {
+func (w *comparison) narrowRange(ctx context.Context, in replica.Range, mine, theirs int64) error {
 	if max(mine, theirs) > leafRows {
 		cuts, err := w.split(ctx, in, mine >= theirs)
 		if err != nil {
@@ -274,7 +275,7 @@ func (w *comparison) narrowRange(ctx context.Context, in jobs.Range, mine, their
 
 // split returns where to split a range. The node with more rows in the range chooses the points: this node if isLocal
 // is set, and otherwise the peer.
-func (w *comparison) split(ctx context.Context, in jobs.Range, isLocal bool) ([]int64, error) {
+func (w *comparison) split(ctx context.Context, in replica.Range, isLocal bool) ([]int64, error) {
 	if isLocal {
 		return w.rows.Cuts(ctx, in, 0, splitParts-1)
 	}
@@ -343,8 +344,8 @@ type pendingRepairs struct {
 }
 
 // planRepair decides how to repair a row. It returns whether the row differs.
-func (w *comparison) planRepair(m *pendingRepairs, id jobs.ID, mine, theirs *jobs.Standing, filter jobs.Settled) bool {
-	for _, s := range []*jobs.Standing{mine, theirs} {
+func (w *comparison) planRepair(m *pendingRepairs, id jobs.ID, mine, theirs *replica.Standing, filter replica.Settled) bool {
+	for _, s := range []*replica.Standing{mine, theirs} {
 		if s.Found && (!s.Settled || !s.Damaged && s.Row.Job.Key().Before(filter.Floor)) {
 			return false // the row is changing or about to expire, so the difference is expected
 		}
@@ -358,7 +359,7 @@ func (w *comparison) planRepair(m *pendingRepairs, id jobs.ID, mine, theirs *job
 	w.repairs++
 
 	damage := 0
-	for i, s := range []*jobs.Standing{mine, theirs} {
+	for i, s := range []*replica.Standing{mine, theirs} {
 		if s.Damaged || !s.Found {
 			m.recount[i] = true
 		}
@@ -414,7 +415,7 @@ func (rp *repairer) adopt(ctx context.Context, rows Comparer, boot jobs.ID, thei
 }
 
 // applyRepairs carries out the repairs, on both nodes.
-func (w *comparison) applyRepairs(ctx context.Context, m *pendingRepairs, filter jobs.Settled) error {
+func (w *comparison) applyRepairs(ctx context.Context, m *pendingRepairs, filter replica.Settled) error {
 	if m.recount[0] && !w.recounted[0] {
 		if err := w.rows.Recount(ctx); err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 	"workmanager/sync/wire"
 )
@@ -106,7 +107,7 @@ func TestCompareBothDamaged(t *testing.T) {
 		t.Errorf("a has %+v, b %+v", a, b)
 	}
 	for _, n := range []*comparedNode{p.a, p.b} {
-		if s, err := n.Replica.Standings(t.Context(), ids[3:4], jobs.Settled{Upto: n.Head()}); err != nil || s[0].Damaged {
+		if s, err := n.Replica.Standings(t.Context(), ids[3:4], replica.Settled{Upto: n.Head()}); err != nil || s[0].Damaged {
 			t.Errorf("node %s: %+v, %v", n.name, s, err)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 )
 
 // Contents is the optional part of a store that keeps the blobs of program jobs. A version of a job from the peer
@@ -13,13 +14,13 @@ type Contents interface {
 	// Parked reports whether the peer's latest version of a job is waiting for its blobs.
 	Parked(id jobs.ID) bool
 	// Parking summarizes all parked versions.
-	Parking() jobs.Parking
+	Parking() replica.Parking
 	// Wants returns the blobs that parked versions lack, up to limit per size class.
-	Wants(ctx context.Context, limit int) ([]jobs.Want, error)
+	Wants(ctx context.Context, limit int) ([]replica.Want, error)
 	// Offer responds to the peer's request for a blob. The caller must close the body.
-	Offer(ctx context.Context, w jobs.Want) (jobs.Offer, error)
+	Offer(ctx context.Context, w replica.Want) (replica.Offer, error)
 	// Got stores the peer's response to such a request and returns the changed rows.
-	Got(ctx context.Context, w jobs.Want, o jobs.Offer) ([]jobs.Changed, error)
+	Got(ctx context.Context, w replica.Want, o replica.Offer) ([]jobs.Changed, error)
 }
 
 // Store is the part of a store that replication needs. A *store.Replica fits. Its

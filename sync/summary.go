@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/sync/wire"
 )
 
@@ -21,8 +22,8 @@ type SummaryCall struct {
 	Age    int64 `json:"age"`   // microseconds for which a row must not have changed
 
 	Bounds  []int64        `json:"bounds,omitempty"` // requests the digest of each range between adjacent bounds
-	Cut     *jobs.Range    `json:"cut,omitempty"`    // requests points at which to split this range
-	List    *jobs.Range    `json:"list,omitempty"`   // requests the sum of each row in this range
+	Cut     *replica.Range `json:"cut,omitempty"`    // requests points at which to split this range
+	List    *replica.Range `json:"list,omitempty"`   // requests the sum of each row in this range
 	IDs     []jobs.ID      `json:"ids,omitempty"`    // requests the state of these rows
 	Recount bool           `json:"recount,omitempty"`
 	Adopt   [][]byte       `json:"adopt,omitempty"`  // encoded rows that replace damaged ones
@@ -40,7 +41,7 @@ type SummaryReply struct {
 	Repaired int            `json:"repaired,omitempty"`
 }
 
-// wireDigest is a jobs.Digest in JSON. The 64-bit sum is split into two halves, which any JSON parser represents exactly.
+// wireDigest is a replica.Digest in JSON. The 64-bit sum is split into two halves, which any JSON parser represents exactly.
 type wireDigest struct {
 	Rows int64  `json:"rows"`
 	Lo   uint32 `json:"lo"`
@@ -60,8 +61,8 @@ type wireRowState struct {
 }
 
 // standing decodes the state of a row at the peer.
-func (s wireRowState) standing(id jobs.ID) (jobs.Standing, error) {
-	out := jobs.Standing{Found: s.Found, Settled: s.Settled, Damaged: s.Damaged}
+func (s wireRowState) standing(id jobs.ID) (replica.Standing, error) {
+	out := replica.Standing{Found: s.Found, Settled: s.Settled, Damaged: s.Damaged}
 	if !s.Found || s.Damaged {
 		return out, nil
 	}
@@ -109,7 +110,7 @@ func (rp *repairer) Summary(ctx context.Context, call *SummaryCall) (SummaryRepl
 	return reply, err
 }
 
-func (rp *repairer) summarize(ctx context.Context, rows Comparer, call *SummaryCall, filter jobs.Settled, reply *SummaryReply) error {
+func (rp *repairer) summarize(ctx context.Context, rows Comparer, call *SummaryCall, filter replica.Settled, reply *SummaryReply) error {
 	switch {
 	case len(call.Bounds) > 0:
 		if n := len(call.Bounds); n < 2 || n > maxRangesPerCall+1 || !slices.IsSorted(call.Bounds) {
@@ -166,10 +167,10 @@ func (rp *repairer) summarize(ctx context.Context, rows Comparer, call *SummaryC
 
 // appendDigests adds the digests of as many ranges as maxSummaryRows allows. A single larger range is split or, failing that, read
 // whole.
-func appendDigests(ctx context.Context, rows Comparer, bounds []int64, filter jobs.Settled, reply *SummaryReply) error {
+func appendDigests(ctx context.Context, rows Comparer, bounds []int64, filter replica.Settled, reply *SummaryReply) error {
 	left := maxSummaryRows
 	for i := range len(bounds) - 1 {
-		in := jobs.Range{From: bounds[i], To: bounds[i+1]}
+		in := replica.Range{From: bounds[i], To: bounds[i+1]}
 		d, isComplete, err := rows.Digest(ctx, in, filter, left)
 		if err == nil && !isComplete && i == 0 {
 			if reply.Cuts, err = rows.Cuts(ctx, in, 0, splitParts-1); err != nil || len(reply.Cuts) > 0 {
@@ -195,7 +196,7 @@ func appendDigests(ctx context.Context, rows Comparer, bounds []int64, filter jo
 }
 
 // readStandings adds the states of as many rows as maxLookupBytes allows.
-func readStandings(ctx context.Context, rows Comparer, ids []jobs.ID, filter jobs.Settled, reply *SummaryReply) error {
+func readStandings(ctx context.Context, rows Comparer, ids []jobs.ID, filter replica.Settled, reply *SummaryReply) error {
 	found, err := rows.Standings(ctx, ids, filter)
 	if err != nil {
 		return err

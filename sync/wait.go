@@ -26,7 +26,7 @@ type waiter struct {
 	w         *Wait
 	id        jobs.ID
 	lseq      jobs.LSeq // 0 until the row's lseq is assigned
-	hasBlobs  bool      // the row has blobs, so only a jobs.Effect from the peer confirms the row
+	hasBlobs  bool      // the row has blobs, so only a replica.Effect from the peer confirms the row
 	bytes     int64     // size of the blobs
 	rank      jobs.Rank // the job's stored state
 	ackToken  uint64    // the row counts as confirmed only after the peer has echoed this ack token

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // This file adds program jobs to the simulator.
@@ -54,29 +54,29 @@ func (r *kindStats) add(seconds float64) {
 }
 
 // handler serves both kinds of a workload with Handlers.
-var handler = jobs.Program{Name: "app", Version: "1", Serves: []string{"0", "1"}}
+var handler = registry.Program{Name: "app", Version: "1", Serves: []string{"0", "1"}}
 
 // programBacklog returns the backlog of each kind, as a node reports it.
-func (w *simulation) programBacklog() []jobs.ProgramBacklog {
-	backlog := make([]jobs.ProgramBacklog, 1+min(w.load.Second, 1))
+func (w *simulation) programBacklog() []registry.ProgramBacklog {
+	backlog := make([]registry.ProgramBacklog, 1+min(w.load.Second, 1))
 	for i := range backlog {
 		k := w.kinds[i]
-		b := jobs.ProgramBacklog{Kind: strconv.Itoa(i), Run: jobs.DefaultExpect, Ended: k.ended, Measured: k.recent > 0}
+		b := registry.ProgramBacklog{Kind: strconv.Itoa(i), Run: registry.DefaultExpect, Ended: k.ended, Measured: k.recent > 0}
 		if b.Measured {
 			b.Run = time.Duration(k.seconds / float64(k.recent) * 1e9)
 		}
 		if k.queued > 0 {
-			b.Queued = []jobs.QueuedJobs{{Count: k.queued}}
+			b.Queued = []registry.QueuedJobs{{Count: k.queued}}
 		}
 		if w.load.Handlers {
 			b.Handler = &handler
 		}
-		b.Running = make([]jobs.RunningJob, 0, w.running())
+		b.Running = make([]registry.RunningJob, 0, w.running())
 		backlog[i] = b
 	}
 	for _, m := range w.alive {
 		for _, c := range m.running {
-			backlog[c.kind].Running = append(backlog[c.kind].Running, jobs.RunningJob{Worker: m.ID, Since: toTime(c.began)})
+			backlog[c.kind].Running = append(backlog[c.kind].Running, registry.RunningJob{Worker: m.ID, Since: toTime(c.began)})
 		}
 	}
 	return backlog

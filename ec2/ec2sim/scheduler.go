@@ -9,6 +9,7 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // This file makes a simulation the ec2.Cloud and the ec2.Backlog of a real scheduler.
@@ -25,7 +26,7 @@ func Scheduled(cfg ec2.Config) Rule {
 
 func (w *simulation) step(cfg ec2.Config) {
 	if w.scheduler == nil {
-		cfg.Runs = jobs.RunsBoth
+		cfg.Runs = registry.RunsBoth
 		cfg.Types, cfg.Subnets = []string{"sim"}, []ec2.Subnet{{ID: "sim"}}
 		cfg.Shapes = ec2.Shapes{"sim": {Cores: w.load.Cores}}
 		w.scheduler = ec2.New(cfg, ec2.Deps{Cloud: w, Backlog: w})
@@ -90,7 +91,7 @@ func (w *simulation) Demand(context.Context) (ec2.Demand, error) {
 		d.Programs = w.programBacklog()
 	}
 	if w.load.Handlers {
-		d.Handlers = jobs.Programs{handler}
+		d.Handlers = registry.Programs{handler}
 	}
 
 	lanes := cmp.Or(w.load.lanes, Lanes)

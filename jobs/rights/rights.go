@@ -2,7 +2,7 @@
 //
 // The API's authentication layer sets the value, and package server refuses a request without it. Below the server, a context
 // without the value is an operator's: it owns nothing and can read every job. Most code reads the value
-// through the functions of package jobs, such as OwnerOf and Sees, or through auth.CallerOf.
+// through OwnerOf, Sees and the like, or through auth.CallerOf.
 package rights
 
 import "context"

@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/replica"
 )
 
 // keptInputStore is a store with Options.KeepInputs, for the jobs of the client "ann".
@@ -197,7 +198,7 @@ func TestOffer_deletedInputIsNotServedFromAnotherJob(t *testing.T) {
 	s := keptInputStore{newQuotaStore(t)}
 	id := s.complete(s.submit("secret"), "").ID
 	s.submit("", "secret")
-	offer, err := s.Replica.Offer(t.Context(), jobs.Want{ID: id, Sum: sha512.Sum512([]byte("secret")), Size: 6})
+	offer, err := s.Replica.Offer(t.Context(), replica.Want{ID: id, Sum: sha512.Sum512([]byte("secret")), Size: 6})
 	if err != nil || offer.Body != nil || offer.Row == nil {
 		t.Errorf("offer = %+v (%v), want only the row", offer, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // The numbers of concurrent browsing requests, for each jobs.ReadCost.
@@ -25,7 +26,7 @@ type slotPool struct {
 func (s *Browser) Admit(ctx context.Context, cost jobs.ReadCost) (release func(), _ error) {
 	pool := &s.slots[cost]
 	own := make(chan struct{}, max(cap(pool.all)-1, 1))
-	if owner := jobs.OwnerOf(ctx); owner != "" {
+	if owner := rights.OwnerOf(ctx); owner != "" {
 		shared, _ := pool.byOwner.LoadOrStore(owner, own)
 		own = shared.(chan struct{})
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/space"
 )
 
@@ -12,12 +13,12 @@ import (
 type submitter struct {
 	purpose space.Purpose
 	parent  jobs.ID // see jobs.WithParent
-	view    string  // see jobs.ViewOf
+	view    string  // see rights.ViewOf
 }
 
 // submitterOf returns the submitter of ctx. parent replaces the context's parent, unless it is zero.
 func submitterOf(ctx context.Context, parent jobs.ID) submitter {
-	return submitter{space.PurposeOf(ctx), cmp.Or(parent, jobs.ParentOf(ctx)), jobs.ViewOf(ctx)}
+	return submitter{space.PurposeOf(ctx), cmp.Or(parent, jobs.ParentOf(ctx)), rights.ViewOf(ctx)}
 }
 
 // checkParent returns a refusal if the submitter's parent is purged, or is cancelled and has the given owner and group.

@@ -5,6 +5,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -41,7 +42,7 @@ func TestSubmit_parentRefusesOnlyItsOwnLines(t *testing.T) {
 	for i, l := range lines {
 		batch = append(batch, order(jobs.ID{9, byte(i)}, l.owner, l.group, l.parent))
 	}
-	out := jobstest.Must(s.TaskTable.Submit(jobs.WithView(t.Context(), "web"), batch))
+	out := jobstest.Must(s.TaskTable.Submit(rights.WithView(t.Context(), "web"), batch))
 
 	for i, l := range lines {
 		_, isStored, err := s.Job(t.Context(), batch[i].ID)

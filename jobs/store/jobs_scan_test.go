@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -117,8 +118,8 @@ func TestRecord_many_is_as_one_by_one(t *testing.T) {
 			for _, q := range []func(*store.Store) (any, error){
 				func(s *store.Store) (any, error) { return s.CountsOf("a"), nil },
 				func(s *store.Store) (any, error) { // each with its right hash
-					rows, err := s.Replica.Standings(t.Context(), ids, jobs.Settled{Upto: math.MaxInt64})
-					if slices.ContainsFunc(rows, func(r jobs.Standing) bool { return r.Damaged }) {
+					rows, err := s.Replica.Standings(t.Context(), ids, replica.Settled{Upto: math.MaxInt64})
+					if slices.ContainsFunc(rows, func(r replica.Standing) bool { return r.Damaged }) {
 						t.Error("a row is damaged")
 					}
 					return rows, err

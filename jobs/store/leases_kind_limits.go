@@ -7,10 +7,11 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// This file has the state for enforcing each kind's concurrency and rate limits; see jobs.Limiter.
+// This file has the state for enforcing each kind's concurrency and rate limits; see replica.Limiter.
 
 // TaskState is the committed state of a program job.
 type TaskState struct {
@@ -73,8 +74,8 @@ func (s *TaskTable) leasedByKind(ctx context.Context, kind string) (map[string]i
 
 // SavedStarts is a checkpoint of the recent job starts of a rate-limited kind.
 type SavedStarts struct {
-	At     time.Time     `json:"at"`
-	Starts []jobs.Starts `json:"starts"`
+	At     time.Time        `json:"at"`
+	Starts []replica.Starts `json:"starts"`
 }
 
 const (

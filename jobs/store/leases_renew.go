@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
+	"workmanager/jobs/rights"
 )
 
 // RenewTask extends a lease to ttl from now. done is the progress from 0 to 1, negative if
@@ -26,7 +28,7 @@ func (s *Leases) RenewTasks(ctx context.Context, tickets []string, ttl time.Dura
 }
 
 // PermitError reports that an expired lease was not revived, because the job's kind has a concurrency limit.
-type PermitError struct{ Permit jobs.Permit }
+type PermitError struct{ Permit replica.Permit }
 
 func (e *PermitError) Error() string { return e.Unwrap().Error() }
 
@@ -38,7 +40,7 @@ func (s *Leases) RenewWithin(ctx context.Context, limits jobs.KindLimits, ticket
 	leases, refusals = make([]jobs.TaskLease, len(tickets)), make([]error, len(tickets))
 	err = s.write(ctx, 2*len(tickets), func(w *writer) error {
 		for i, ticket := range tickets {
-			leases[i], refusals[i] = w.leases.renew(limits, ticket, jobs.WorkerOf(ctx), ttl, done)
+			leases[i], refusals[i] = w.leases.renew(limits, ticket, rights.WorkerOf(ctx), ttl, done)
 			if refusals[i] != nil && jobs.CodeOf(refusals[i]) == jobs.CodeInternal {
 				return refusals[i]
 			}
@@ -72,7 +74,7 @@ func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl t
 		return jobs.TaskLease{}, errLeaseEnded(id, "it expired, and another job of its group goes first")
 	}
 	if limit := limits.Of(l.job.Kind); limit != nil && limit.Concurrency > 0 && l.task.Phase != jobs.Leased {
-		return jobs.TaskLease{}, &PermitError{jobs.Permit{ID: id, Kind: l.job.Kind, Use: jobs.ReviveLease, Attempt: l.task.Attempt, Revision: l.task.Revision + 1}}
+		return jobs.TaskLease{}, &PermitError{replica.Permit{ID: id, Kind: l.job.Kind, Use: replica.ReviveLease, Attempt: l.task.Attempt, Revision: l.task.Revision + 1}}
 	}
 
 	if ttl == 0 {

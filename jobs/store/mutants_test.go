@@ -5,9 +5,9 @@ package store_test
 import (
 	"os"
 
-	"workmanager/jobs"
+	"workmanager/jobs/mutant"
 )
 
 // Under scripts/mutants the rule named in the environment is switched off, and
 // the suite must fail. Use -count=1: the test cache does not see this variable.
-func init() { jobs.Break = os.Getenv("WORKMANAGER_BREAK") }
+func init() { mutant.Break = os.Getenv("WORKMANAGER_BREAK") }

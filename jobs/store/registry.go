@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // The registry has the programs that operators registered as NAME@VERSION ("program add"), pauses (operator
@@ -20,9 +21,9 @@ func isRegistryKind(kind string) bool { return jobs.Reserved(kind) }
 // registrySnapshot is the decoded registry. The slices are shared, so callers of the methods below
 // must not modify the results.
 type registrySnapshot struct {
-	version          int64         // counts changes to the registry; not a program's version
-	programs, losers jobs.Programs // the registrations in effect, and the superseded ones
-	conflicts        []string      // the versions that are registered as different programs
+	version          int64             // counts changes to the registry; not a program's version
+	programs, losers registry.Programs // the registrations in effect, and the superseded ones
+	conflicts        []string          // the versions that are registered as different programs
 	pauses           jobs.Pauses
 	storedLimits     []jobs.KindLimit // oldest first, including those that are superseded or clear a limit
 	limitSettings    []jobs.KindLimit
@@ -30,13 +31,13 @@ type registrySnapshot struct {
 }
 
 // Programs returns the registered programs.
-func (s *Registry) Programs(ctx context.Context) (jobs.Programs, error) {
+func (s *Registry) Programs(ctx context.Context) (registry.Programs, error) {
 	r, err := s.readRegistry(ctx)
 	return r.programs, err
 }
 
 // ProgramLosers returns the registrations superseded by a later registration of the same version.
-func (s *Registry) ProgramLosers(ctx context.Context) (jobs.Programs, error) {
+func (s *Registry) ProgramLosers(ctx context.Context) (registry.Programs, error) {
 	r, err := s.readRegistry(ctx)
 	return r.losers, err
 }
@@ -126,7 +127,7 @@ func (r *registrySnapshot) add(row scanner) error {
 		r.pauses = append(r.pauses, p)
 		return err
 	}
-	p, err := jobs.ProgramOf(action)
+	p, err := registry.ProgramOf(action)
 	p.ID, p.AddedAt, p.By = jobs.ID(id), fromMicros(at), by
 	r.programs = append(r.programs, p)
 	return err

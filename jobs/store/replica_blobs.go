@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/blobstore"
+	"workmanager/jobs/replica"
 )
 
 // This file fetches and serves blobs. A version of a job from the peer is parked until all its blobs are on this
@@ -55,10 +56,10 @@ func (s *Replica) RowOrParked(ctx context.Context, id jobs.ID) (_ *jobs.Row, isP
 }
 
 // Parking summarizes the parked versions: the rows from the peer that wait for their blobs.
-func (s *core) Parking() jobs.Parking { return s.parked.summary() }
+func (s *core) Parking() replica.Parking { return s.parked.summary() }
 
 // Wants returns requests for up to limit missing blobs of each size class.
-func (s *Replica) Wants(_ context.Context, limit int) ([]jobs.Want, error) {
+func (s *Replica) Wants(_ context.Context, limit int) ([]replica.Want, error) {
 	return s.parked.wants(limit), s.Err()
 }
 
@@ -89,7 +90,7 @@ func (s *Blobs) TakesRoom(c jobs.Content) (bool, error) {
 }
 
 // Offer returns the blob that the peer requested or, if this node lacks it, the job's current row.
-func (s *Replica) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, err error) {
+func (s *Replica) Offer(ctx context.Context, want replica.Want) (out replica.Offer, err error) {
 	t, _, err := s.task(ctx, want.ID)
 	if err != nil {
 		return out, err
@@ -106,7 +107,7 @@ func (s *Replica) Offer(ctx context.Context, want jobs.Want) (out jobs.Offer, er
 }
 
 // Got stores the peer's response to a blob request, and returns the rows that changed as a result.
-func (s *Replica) Got(ctx context.Context, want jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
+func (s *Replica) Got(ctx context.Context, want replica.Want, o replica.Offer) (changed []jobs.Changed, err error) {
 	var held *blobstore.Held
 	if o.Body != nil {
 		defer o.Body.Close()                  //nolint:errcheck // read-only
@@ -160,7 +161,7 @@ func (w *parkedWriter) blobArrived(h *blobstore.Held) error {
 
 // applyOfferedRow handles the response to a request for a blob that the peer lacks. The argument in is the peer's
 // current row of the job, or nil if the peer has none.
-func (w *mergeWriter) applyOfferedRow(want jobs.Want, in *jobs.Row) error {
+func (w *mergeWriter) applyOfferedRow(want replica.Want, in *jobs.Row) error {
 	if !w.parked.has(want.ID) {
 		return nil
 	}

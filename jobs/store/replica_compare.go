@@ -8,6 +8,7 @@ import (
 	"math/bits"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -80,7 +81,7 @@ func (s *Replica) sum(r *checkedRow) uint64 {
 
 // summarize calls visit for each row of a range that takes part in the comparison, as decided by of.Has. It returns
 // false if the range has more than limit rows.
-func (s *Replica) summarize(ctx context.Context, in jobs.Range, of jobs.Settled, limit int, visit func(*checkedRow)) (bool, error) {
+func (s *Replica) summarize(ctx context.Context, in replica.Range, of replica.Settled, limit int, visit func(*checkedRow)) (bool, error) {
 	from, n, read := in.From, int64(-1), 0
 	for read < limit {
 		size := min(summaryBatchSize, limit-read)
@@ -117,8 +118,8 @@ func (s *Replica) readBatch(ctx context.Context, from, to, n int64, size int, vi
 
 // Digest returns the digest of a range. It reads at most limit rows, and
 // returns false if there are more.
-func (s *Replica) Digest(ctx context.Context, in jobs.Range, of jobs.Settled, limit int) (jobs.Digest, bool, error) {
-	var d jobs.Digest
+func (s *Replica) Digest(ctx context.Context, in replica.Range, of replica.Settled, limit int) (replica.Digest, bool, error) {
+	var d replica.Digest
 	whole, err := s.summarize(ctx, in, of, limit, func(r *checkedRow) {
 		d.Rows++
 		d.Sum += s.sum(r)
@@ -128,17 +129,17 @@ func (s *Replica) Digest(ctx context.Context, in jobs.Range, of jobs.Settled, li
 
 // Sums returns each row's contribution to the digest of a range, or false if more than limit rows
 // exist.
-func (s *Replica) Sums(ctx context.Context, in jobs.Range, of jobs.Settled, limit int) ([]jobs.RowSum, bool, error) {
-	var sums []jobs.RowSum
+func (s *Replica) Sums(ctx context.Context, in replica.Range, of replica.Settled, limit int) ([]replica.RowSum, bool, error) {
+	var sums []replica.RowSum
 	whole, err := s.summarize(ctx, in, of, limit, func(r *checkedRow) {
-		sums = append(sums, jobs.RowSum{ID: r.job.ID, Sum: s.sum(r)})
+		sums = append(sums, replica.RowSum{ID: r.job.ID, Sum: s.sum(r)})
 	})
 	return sums, whole, err
 }
 
 // Cuts returns at most limit ascending timestamps that split a range into parts. The argument every is the
 // approximate number of rows per part; 0 splits the range into equal parts. Only an index is read.
-func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]int64, error) {
+func (s *Replica) Cuts(ctx context.Context, in replica.Range, every, limit int) ([]int64, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
@@ -172,7 +173,7 @@ func (s *Replica) Cuts(ctx context.Context, in jobs.Range, every, limit int) ([]
 
 // Standings returns the state of rows for a comparison with the peer, in the order of ids. For a damaged row,
 // Standing.Settled ignores the retention floor, because the row's times may be wrong.
-func (s *Replica) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled) ([]jobs.Standing, error) {
+func (s *Replica) Standings(ctx context.Context, ids []jobs.ID, of replica.Settled) ([]replica.Standing, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
@@ -183,7 +184,7 @@ func (s *Replica) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled)
 	}
 	defer stmt.Close()
 
-	out := make([]jobs.Standing, len(ids))
+	out := make([]replica.Standing, len(ids))
 	for i, id := range ids {
 		r, err := scanChecked(stmt.QueryRowContext(ctx, id[:]))
 		if err == sql.ErrNoRows {
@@ -205,7 +206,7 @@ func (s *Replica) Standings(ctx context.Context, ids []jobs.ID, of jobs.Settled)
 			w = *whole
 		}
 
-		out[i] = jobs.Standing{Row: w, Found: true, Damaged: r.damaged, Settled: of.Has(&w) || r.damaged && w.LSeq <= of.Upto}
+		out[i] = replica.Standing{Row: w, Found: true, Damaged: r.damaged, Settled: of.Has(&w) || r.damaged && w.LSeq <= of.Upto}
 	}
 
 	return out, nil

@@ -15,13 +15,14 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
 
 // whole is every row of a store.
-func whole(s *store.Store) (jobs.Range, jobs.Settled) {
-	return jobs.Range{From: math.MinInt64, To: math.MaxInt64}, jobs.Settled{Upto: s.Head()}
+func whole(s *store.Store) (replica.Range, replica.Settled) {
+	return replica.Range{From: math.MinInt64, To: math.MaxInt64}, replica.Settled{Upto: s.Head()}
 }
 
 // TestEveryRowIsSealed: after any history, each row has the hash of its
@@ -103,9 +104,9 @@ func TestDigest(t *testing.T) {
 			t.Fatalf("Cuts(%d, %d) = %v, %v", every, limit, cuts, err)
 		}
 		bounds := append(append([]int64{all.From}, cuts...), all.To)
-		var sum jobs.Digest
+		var sum replica.Digest
 		for i := range len(bounds) - 1 {
-			in := jobs.Range{From: bounds[i], To: bounds[i+1]}
+			in := replica.Range{From: bounds[i], To: bounds[i+1]}
 			d, ok, err := s.Replica.Digest(t.Context(), in, of, math.MaxInt)
 			if err != nil || !ok {
 				t.Fatal(d, ok, err)
@@ -114,7 +115,7 @@ func TestDigest(t *testing.T) {
 			if err != nil || !ok {
 				t.Fatal(ok, err)
 			}
-			var one jobs.Digest
+			var one replica.Digest
 			for _, r := range rows {
 				one.Rows, one.Sum = one.Rows+1, one.Sum+r.Sum
 			}
@@ -135,7 +136,7 @@ func TestDigest(t *testing.T) {
 		t.Errorf("Digest() up to row 2000 = %+v, %v", d, err)
 	}
 	of.Floor = now.Add(time.Second)
-	if d, _, err := s.Replica.Digest(t.Context(), all, of, math.MaxInt); err != nil || d != (jobs.Digest{}) {
+	if d, _, err := s.Replica.Digest(t.Context(), all, of, math.MaxInt); err != nil || d != (replica.Digest{}) {
 		t.Errorf("Digest() above all rows = %+v, %v", d, err)
 	}
 }
@@ -147,13 +148,13 @@ func TestCutsOfOneInstant(t *testing.T) {
 	mustEnqueue(t, s, storetest.HashJobs(t, 100, 5))
 	execSQL(t, dir, "UPDATE jobs SET created_at = CASE WHEN n <= 90 THEN 7 ELSE 9 END")
 	for _, c := range []struct {
-		in   jobs.Range
+		in   replica.Range
 		want []int64
 	}{
-		{jobs.Range{From: math.MinInt64, To: math.MaxInt64}, []int64{7, 9}},
-		{jobs.Range{From: 7, To: 10}, []int64{9}},
-		{jobs.Range{From: 7, To: 8}, nil},
-		{jobs.Range{From: 10, To: 20}, nil},
+		{replica.Range{From: math.MinInt64, To: math.MaxInt64}, []int64{7, 9}},
+		{replica.Range{From: 7, To: 10}, []int64{9}},
+		{replica.Range{From: 7, To: 8}, nil},
+		{replica.Range{From: 10, To: 20}, nil},
 	} {
 		if got, err := s.Replica.Cuts(t.Context(), c.in, 0, 15); err != nil || !slices.Equal(got, c.want) {
 			t.Errorf("Cuts(%v) = %v, %v, want %v", c.in, got, err, c.want)

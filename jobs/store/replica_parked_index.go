@@ -9,17 +9,18 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 )
 
 // parkedInfo summarizes a parked version. Want.Boot identifies the peer process that sent the row, and Want.LSeq
 // is the row's position in the peer's feed.
 type parkedInfo struct {
-	jobs.Want                  // the next blob to fetch; its size is 0 before the first check
-	blobs       []jobs.Content // every blob that the version references
-	isCompleted bool
-	isOpen      bool
-	member      member // zero unless the job has a group
-	runAt       time.Time
+	replica.Want                // the next blob to fetch; its size is 0 before the first check
+	blobs        []jobs.Content // every blob that the version references
+	isCompleted  bool
+	isOpen       bool
+	member       member // zero unless the job has a group
+	runAt        time.Time
 }
 
 // parkedIndex mirrors the committed rows of the SQL table "parked" in memory, so that frequent queries cost the same
@@ -31,17 +32,17 @@ type parkedIndex struct {
 	refs    map[jobs.Value]int // reference count of each blob
 	wanted  map[jobs.Value]*wantedBlob
 	groups  map[groupKey]map[jobs.ID]*parkedInfo
-	classes [jobs.SizeClasses]list.List // lists of *wantedBlob by size class, oldest first
-	next    uint64                      // sequence number of the next job to be parked
-	bytes   int64                       // total size of the blobs in the map wanted
-	results int                         // number of versions of completed jobs
+	classes [replica.SizeClasses]list.List // lists of *wantedBlob by size class, oldest first
+	next    uint64                         // sequence number of the next job to be parked
+	bytes   int64                          // total size of the blobs in the map wanted
+	results int                            // number of versions of completed jobs
 }
 
 // parkedJob is a job's entry in the parkedIndex. It keeps its position when a newer version replaces the parked one.
 type parkedJob struct {
 	*parkedInfo
-	first             jobs.Parking  // the basis of parkedIndex.summary while this is the oldest parked job
-	inOrder, inWanted *list.Element // its elements in parkedIndex.order and wantedBlob.by
+	first             replica.Parking // the basis of parkedIndex.summary while this is the oldest parked job
+	inOrder, inWanted *list.Element   // its elements in parkedIndex.order and wantedBlob.by
 }
 
 // wantedBlob is a missing blob that at least one parked version needs next.
@@ -88,7 +89,7 @@ func (p *parkedIndex) change(by map[jobs.ID]*parkedInfo, now time.Time) {
 	for _, l := range fresh {
 		j := p.of[l.ID]
 		if j == nil {
-			j = &parkedJob{first: jobs.Parking{Oldest: p.next, Since: now, Boot: l.Boot, From: l.LSeq}}
+			j = &parkedJob{first: replica.Parking{Oldest: p.next, Since: now, Boot: l.Boot, From: l.LSeq}}
 			p.next++
 			p.of[l.ID], j.inOrder = j, p.order.PushBack(j)
 		}
@@ -188,7 +189,7 @@ func (p *parkedIndex) waitingFor(sum jobs.Value) (ids []jobs.ID) {
 	return ids
 }
 
-func (p *parkedIndex) summary() (s jobs.Parking) {
+func (p *parkedIndex) summary() (s replica.Parking) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e := p.order.Front(); e != nil {
@@ -200,7 +201,7 @@ func (p *parkedIndex) summary() (s jobs.Parking) {
 
 // wants returns up to limit missing blobs of each size class, alternating between the oldest and the
 // newest, because while this node catches up with the peer, clients are waiting for the newest.
-func (p *parkedIndex) wants(limit int) (out []jobs.Want) {
+func (p *parkedIndex) wants(limit int) (out []replica.Want) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := range p.classes {

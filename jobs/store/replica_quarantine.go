@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/quarantine"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -24,7 +25,7 @@ type Doubt struct {
 
 // Distrust is a set of changes to the quarantines and doubts that is committed together.
 type Distrust struct {
-	Quarantines []jobs.Quarantine // merged with the stored ones
+	Quarantines []quarantine.Record // merged with the stored ones
 	Doubts      []Doubt
 	Cleared     []jobs.ID // jobs whose values no longer need recomputing
 }
@@ -33,7 +34,7 @@ type Distrust struct {
 func (d Distrust) Empty() bool { return len(d.Quarantines)+len(d.Doubts)+len(d.Cleared) == 0 }
 
 const (
-	// The columns are named after the fields of jobs.Quarantine, which explains them.
+	// The columns are named after the fields of quarantine.Record, which explains them.
 	quarantinesSQL = `SELECT worker, inside, turn, barred, since, node, by, reason, id, done, said, right FROM quarantines ORDER BY worker, inside`
 
 	saveQuarantineSQL = `
@@ -52,8 +53,8 @@ ORDER BY d.disputed DESC, j.pulled, row_number() OVER (PARTITION BY d.at, j.pull
 	countDoubtsSQL = `SELECT count(*) FROM doubts`
 )
 
-// Distrust commits the changes. If there are then more than jobs.MaxQuarantines quarantines,
-// jobs.BoundQuarantines selects those to drop.
+// Distrust commits the changes. If there are then more than quarantine.MaxRecords quarantines,
+// quarantine.Bound selects those to drop.
 func (s *Replica) Distrust(ctx context.Context, d Distrust) error {
 	if d.Empty() {
 		return nil
@@ -89,7 +90,7 @@ func (w *mergeWriter) recordDoubt(d Doubt) error {
 }
 
 // quarantine merges rows with the stored ones.
-func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
+func (w *mergeWriter) quarantine(rows []quarantine.Record) error {
 	if len(rows) == 0 {
 		return nil
 	}
@@ -99,25 +100,25 @@ func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
 	if err != nil {
 		return err
 	}
-	held := make(map[jobs.Subject]jobs.Quarantine, len(was)+len(rows))
+	held := make(map[quarantine.Subject]quarantine.Record, len(was)+len(rows))
 	for _, q := range was {
 		held[q.Subject] = q
 	}
 
-	changed := map[jobs.Subject]bool{}
+	changed := map[quarantine.Subject]bool{}
 	isNew := false
 	for _, q := range rows {
-		if m := jobs.MergeQuarantines(held[q.Subject], q); m != held[q.Subject] {
+		if m := quarantine.Merge(held[q.Subject], q); m != held[q.Subject] {
 			isNew = isNew || IsNewQuarantine(held[q.Subject], m)
 			held[q.Subject], changed[q.Subject] = m, true
 		}
 	}
 
-	all := make([]jobs.Quarantine, 0, len(held))
+	all := make([]quarantine.Record, 0, len(held))
 	for _, q := range held {
 		all = append(all, q)
 	}
-	kept, dropped := jobs.BoundQuarantines(all)
+	kept, dropped := quarantine.Bound(all)
 
 	for _, s := range dropped {
 		if _, err := w.db.conn.ExecContext(ctx, dropQuarantineSQL, s.Worker, s.Inside); err != nil {
@@ -129,7 +130,7 @@ func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
 			continue
 		}
 		if _, err := w.db.conn.ExecContext(ctx, saveQuarantineSQL, q.Worker, q.Inside, int64(q.Turn), q.Barred, micros(q.Since), q.Node, q.By, q.Reason,
-			blobIf(q.ID != jobs.ID{}, q.ID[:]), int64(q.Done), blobIf(q.Said != jobs.Print{}, q.Said[:]), blobIf(q.Right != jobs.Print{}, q.Right[:])); err != nil {
+			blobIf(q.ID != jobs.ID{}, q.ID[:]), int64(q.Done), blobIf(q.Said != quarantine.Print{}, q.Said[:]), blobIf(q.Right != quarantine.Print{}, q.Right[:])); err != nil {
 			return err
 		}
 	}
@@ -142,7 +143,7 @@ func (w *mergeWriter) quarantine(rows []jobs.Quarantine) error {
 
 // IsNewQuarantine reports whether a worker was quarantined between two versions of its row, even if that has been
 // lifted since.
-func IsNewQuarantine(was, now jobs.Quarantine) bool {
+func IsNewQuarantine(was, now quarantine.Record) bool {
 	if now.Barred && !was.Barred {
 		return true
 	}
@@ -150,7 +151,7 @@ func IsNewQuarantine(was, now jobs.Quarantine) bool {
 }
 
 // Quarantines returns all rows, including lifted quarantines.
-func (s *Replica) Quarantines(ctx context.Context) ([]jobs.Quarantine, error) {
+func (s *Replica) Quarantines(ctx context.Context) ([]quarantine.Record, error) {
 	if err := s.Err(); err != nil {
 		return nil, err
 	}
@@ -177,8 +178,8 @@ func (s *Replica) CountDoubts(ctx context.Context) (n int, err error) {
 	return n, s.readError("count doubts", err)
 }
 
-func readQuarantines(ctx context.Context, query sqlrows.QueryFunc) ([]jobs.Quarantine, error) {
-	return sqlrows.Collect(ctx, query, quarantinesSQL, func(r scanner) (q jobs.Quarantine, err error) {
+func readQuarantines(ctx context.Context, query sqlrows.QueryFunc) ([]quarantine.Record, error) {
+	return sqlrows.Collect(ctx, query, quarantinesSQL, func(r scanner) (q quarantine.Record, err error) {
 		var turn, since, done int64
 		var id, said, right []byte
 		err = r.Scan(&q.Worker, &q.Inside, &turn, &q.Barred, &since, &q.Node, &q.By, &q.Reason, &id, &done, &said, &right)

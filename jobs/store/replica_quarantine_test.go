@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/quarantine"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -26,18 +27,18 @@ func TestDistrust(t *testing.T) {
 		s = storetest.Open(t, dir, opt)
 	}
 	rng := rand.New(rand.NewPCG(3, 4))
-	want := map[jobs.Subject]jobs.Quarantine{}
+	want := map[quarantine.Subject]quarantine.Record{}
 	head := s.Head()
 	for range 300 {
-		var rows []jobs.Quarantine
+		var rows []quarantine.Record
 		for range rng.IntN(4) {
-			q := jobs.Quarantine{
-				Subject: jobs.Subject{Worker: fmt.Sprint("w", rng.IntN(8)), Inside: rng.IntN(2) == 0}, Turn: 1 + rng.Uint64N(6), Barred: rng.IntN(2) == 0,
+			q := quarantine.Record{
+				Subject: quarantine.Subject{Worker: fmt.Sprint("w", rng.IntN(8)), Inside: rng.IntN(2) == 0}, Turn: 1 + rng.Uint64N(6), Barred: rng.IntN(2) == 0,
 				Since: time.UnixMicro(1 + rng.Int64N(1e15)).UTC(), Node: "a", By: []string{"", "ops"}[rng.IntN(2)], Reason: "it's \"wrong\"",
-				Done: rng.Uint64N(jobs.MaxIterations), ID: jobs.ID{byte(rng.IntN(2))}, Said: jobs.Print{byte(rng.IntN(2))}, Right: jobs.Print{0, byte(rng.IntN(2))},
+				Done: rng.Uint64N(jobs.MaxIterations), ID: jobs.ID{byte(rng.IntN(2))}, Said: quarantine.Print{byte(rng.IntN(2))}, Right: quarantine.Print{0, byte(rng.IntN(2))},
 			}
 			rows = append(rows, q)
-			want[q.Subject] = jobs.MergeQuarantines(want[q.Subject], q)
+			want[q.Subject] = quarantine.Merge(want[q.Subject], q)
 		}
 		if err := s.Replica.Distrust(t.Context(), store.Distrust{Quarantines: rows}); err != nil {
 			t.Fatal(err)
@@ -57,18 +58,18 @@ func TestDistrust(t *testing.T) {
 		t.Error("quarantines move the feed")
 	}
 
-	var many []jobs.Quarantine
-	for n := range jobs.MaxQuarantines + 50 {
-		many = append(many, jobs.Quarantine{Subject: jobs.Subject{Worker: fmt.Sprint("x", n)}, Turn: 1, Barred: true, Since: time.UnixMicro(2e15 + int64(n)).UTC()})
+	var many []quarantine.Record
+	for n := range quarantine.MaxRecords + 50 {
+		many = append(many, quarantine.Record{Subject: quarantine.Subject{Worker: fmt.Sprint("x", n)}, Turn: 1, Barred: true, Since: time.UnixMicro(2e15 + int64(n)).UTC()})
 	}
 	if err := s.Replica.Distrust(t.Context(), store.Distrust{Quarantines: many}); err != nil {
 		t.Fatal(err)
 	}
 	got, err = s.Replica.Quarantines(t.Context())
-	if err != nil || len(got) != jobs.MaxQuarantines || slices.ContainsFunc(got, func(q jobs.Quarantine) bool { return q.Worker[0] == 'w' || q.Worker == "x49" }) {
-		t.Errorf("%d rows, %v, want the %d last", len(got), err, jobs.MaxQuarantines)
+	if err != nil || len(got) != quarantine.MaxRecords || slices.ContainsFunc(got, func(q quarantine.Record) bool { return q.Worker[0] == 'w' || q.Worker == "x49" }) {
+		t.Errorf("%d rows, %v, want the %d last", len(got), err, quarantine.MaxRecords)
 	}
-	if err := s.Replica.Distrust(t.Context(), store.Distrust{Quarantines: []jobs.Quarantine{{Subject: jobs.Subject{Worker: ""}, Turn: 1, Barred: true, Since: time.UnixMicro(3e15).UTC()}}}); err == nil {
+	if err := s.Replica.Distrust(t.Context(), store.Distrust{Quarantines: []quarantine.Record{{Subject: quarantine.Subject{Worker: ""}, Turn: 1, Barred: true, Since: time.UnixMicro(3e15).UTC()}}}); err == nil {
 		t.Error("a row without a worker was taken")
 	}
 

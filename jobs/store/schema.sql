@@ -495,7 +495,7 @@ CREATE TABLE rcovs (
 
 -- VERIFICATION --------------------------------------------------------------------------------------------------------
 
--- One row per worker that is or was quarantined, and so gets no jobs (`jobs.Quarantine`). Local, but the nodes
+-- One row per worker that is or was quarantined, and so gets no jobs (`quarantine.Record`). Local, but the nodes
 -- exchange and merge these rows outside the feed.
 CREATE TABLE quarantines (
   worker TEXT    NOT NULL CHECK (length(worker) > 0),
@@ -513,7 +513,7 @@ CREATE TABLE quarantines (
   -- The job with the wrong value, if any, and that value's position in the chain.
   id     BLOB    CHECK (id IS NULL OR length(id) = 16),
   done   INTEGER NOT NULL CHECK (done >= 0),
-  -- Fingerprints of the reported value and of the recomputed one (`jobs.Print`).
+  -- Fingerprints of the reported value and of the recomputed one (`quarantine.Print`).
   said   BLOB    CHECK (said IS NULL OR length(said) = 8),
   right  BLOB    CHECK (right IS NULL OR length(right) = 8),
   PRIMARY KEY (worker, inside)

@@ -71,8 +71,8 @@ func TestSchemaFile_describesEachTableAndIndex(t *testing.T) {
 
 func TestSchemaFile_citedGoNamesExist(t *testing.T) {
 	declared := map[string]bool{}
-	for prefix, dir := range map[string]string{"": ".", "jobs.": "..", "hashlease.": jobstest.Path("jobs/hash/hashlease")} {
-		for _, path := range jobstest.Must(filepath.Glob(filepath.Join(dir, "*.go"))) {
+	for prefix, dir := range map[string]string{"": "jobs/store", "jobs.": "jobs", "hashlease.": "jobs/hash/hashlease", "quarantine.": "jobs/quarantine"} {
+		for _, path := range jobstest.Must(filepath.Glob(jobstest.Path(dir, "*.go"))) {
 			if strings.HasSuffix(path, "_test.go") {
 				continue
 			}

@@ -19,6 +19,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/quarantine"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -90,8 +91,8 @@ func met(s *store.Store) error {
 
 // distrusted is the distrust that met stores.
 var distrusted = store.Distrust{
-	Quarantines: []jobs.Quarantine{{Subject: jobs.Subject{Worker: "w"}, Turn: 3, Barred: true, Since: time.UnixMicro(1e15).UTC(), Node: "b", By: "ops",
-		Reason: "it's wrong", ID: jobs.ID{2}, Done: 5, Said: jobs.Print{1}, Right: jobs.Print{2}}},
+	Quarantines: []quarantine.Record{{Subject: quarantine.Subject{Worker: "w"}, Turn: 3, Barred: true, Since: time.UnixMicro(1e15).UTC(), Node: "b", By: "ops",
+		Reason: "it's wrong", ID: jobs.ID{2}, Done: 5, Said: quarantine.Print{1}, Right: quarantine.Print{2}}},
 	Doubts: []store.Doubt{{ID: jobs.ID{2}, Disputed: true}},
 }
 

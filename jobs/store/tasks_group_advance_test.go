@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/internal/storetest"
 )
@@ -84,7 +85,7 @@ func TestGroup_runsInOrderAndARetryDelayKeepsIt(t *testing.T) {
 		t.Errorf("FirstHeld visited %v, %v", held, err)
 	}
 	got, err := k.TaskTable.ReadyAttempts(t.Context(), []jobs.ID{{3}, {2}, {9}})
-	want := map[jobs.Claim]bool{{ID: jobs.ID{3}, Attempt: 1}: true}
+	want := map[replica.Claim]bool{{ID: jobs.ID{3}, Attempt: 1}: true}
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("ReadyAttempts() = %v, %v, want %v", got, err, want)
 	}
@@ -176,12 +177,12 @@ func TestEarlierJobs_namesLeasedParallelAndEarlierJobs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	leased, parallel := jobs.EarlierJob{ID: jobs.ID{1}, IsLeased: true}, jobs.EarlierJob{ID: jobs.ID{5}}
-	for id, want := range map[jobs.ID][]jobs.EarlierJob{
+	leased, parallel := replica.EarlierJob{ID: jobs.ID{1}, IsLeased: true}, replica.EarlierJob{ID: jobs.ID{5}}
+	for id, want := range map[jobs.ID][]replica.EarlierJob{
 		{1}: {leased, parallel},
 		{3}: {leased, parallel, {ID: jobs.ID{2}}},
 	} {
-		got, err := k.TaskTable.EarlierJobs(t.Context(), &jobs.OrderQuestion{ID: id, Group: tasks[id].Group})
+		got, err := k.TaskTable.EarlierJobs(t.Context(), &replica.OrderQuestion{ID: id, Group: tasks[id].Group})
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("before job %d: %+v, %v, want %+v", id[0], got, err, want)
 		}

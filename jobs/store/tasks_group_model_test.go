@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store/dbtest"
 	"workmanager/jobs/store/internal/sqlrows"
 )
@@ -340,7 +341,7 @@ func (m *groupModel) drain() {
 			n.Leases.TakeOutage() // as a node does; a failed renewal postpones every expiry until then
 			jobstest.Check(n.t, n.Leases.ExpireLeases(ctx, n.LeaseTime()))
 			isRefused := func(j *ReadyJob) bool {
-				return !jobstest.Must(peer.TaskTable.ReadyAttempts(ctx, []jobs.ID{j.ID}))[jobs.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1}]
+				return !jobstest.Must(peer.TaskTable.ReadyAttempts(ctx, []jobs.ID{j.ID}))[replica.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1}]
 			}
 			for _, kind := range modelKinds {
 				var ticket string

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -14,15 +15,15 @@ SELECT j.id, t.attempt + 1 FROM jobs AS j CROSS JOIN tasks AS t ON t.n = j.n
 WHERE t.phase = 0 /* ready */ AND j.id IN (` + repeat(tasksPerQuery, "?") + `)`
 
 // ReadyAttempts returns the attempts that this node would lease next, for the ready jobs among ids.
-func (s *TaskTable) ReadyAttempts(ctx context.Context, ids []jobs.ID) (map[jobs.Claim]bool, error) {
-	ready := make(map[jobs.Claim]bool, len(ids))
+func (s *TaskTable) ReadyAttempts(ctx context.Context, ids []jobs.ID) (map[replica.Claim]bool, error) {
+	ready := make(map[replica.Claim]bool, len(ids))
 	err := eachByID(ctx, s.shortQuery, readyAttemptsSQL, ids, func(r scanner) error {
 		var id []byte
 		var attempt int
 		if err := r.Scan(&id, &attempt); err != nil {
 			return err
 		}
-		ready[jobs.Claim{ID: jobs.ID(id), Attempt: attempt}] = true
+		ready[replica.Claim{ID: jobs.ID(id), Attempt: attempt}] = true
 		return nil
 	})
 	return ready, s.readError("read the phases of program jobs", err)
@@ -30,7 +31,7 @@ func (s *TaskTable) ReadyAttempts(ctx context.Context, ids []jobs.ID) (map[jobs.
 
 // HasParkedBefore reports whether an earlier job in q's group is parked, that is, waiting for its
 // input from the peer.
-func (s *TaskTable) HasParkedBefore(q *jobs.OrderQuestion) bool {
+func (s *TaskTable) HasParkedBefore(q *replica.OrderQuestion) bool {
 	job := memberAt(q.ID, q.Owner, q.Group)
 	now := s.opt.Now()
 	return s.parked.hasMember(job.group, func(l *parkedInfo) bool {
@@ -53,8 +54,8 @@ WHERE t.phase = 1 /* leased */ OR m.state = 1 /* parallel */ OR (m.place, m.id) 
 
 // EarlierJobs returns some of the open jobs that keep q's job from starting here: leased and parallel jobs,
 // and due jobs that precede it in the group. A lease of the job itself counts too.
-func (s *TaskTable) EarlierJobs(ctx context.Context, q *jobs.OrderQuestion) ([]jobs.EarlierJob, error) {
-	earlier, err := sqlrows.Collect(ctx, s.shortQuery, earlierJobsSQL, func(r scanner) (e jobs.EarlierJob, _ error) {
+func (s *TaskTable) EarlierJobs(ctx context.Context, q *replica.OrderQuestion) ([]replica.EarlierJob, error) {
+	earlier, err := sqlrows.Collect(ctx, s.shortQuery, earlierJobsSQL, func(r scanner) (e replica.EarlierJob, _ error) {
 		var id []byte
 		err := r.Scan(&id, &e.IsLeased)
 		copy(e.ID[:], id)

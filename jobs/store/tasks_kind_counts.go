@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
@@ -421,18 +422,18 @@ const (
 // QueuedOf counts the kind's waiting jobs by resource class. The argument waiting is their total, and an empty owner
 // matches all. At most maxCounted jobs of each class are counted. The jobs left uncounted are divided equally among
 // the classes that reached this limit.
-func (s *TaskTable) QueuedOf(ctx context.Context, kind, owner string, waiting int64) ([]jobs.QueuedJobs, error) {
+func (s *TaskTable) QueuedOf(ctx context.Context, kind, owner string, waiting int64) ([]registry.QueuedJobs, error) {
 	classes, err := s.ReadyNeeds(ctx, kind, owner)
 	if err != nil {
 		return nil, err
 	}
-	var queued []jobs.QueuedJobs
+	var queued []registry.QueuedJobs
 	var large []int
 	for _, needs := range classes {
 		if needs.Arch == jobs.NoArch { // no worker can run these
 			continue
 		}
-		q := jobs.QueuedJobs{Needs: needs}
+		q := registry.QueuedJobs{Needs: needs}
 		query, args := byOwner(owner, countReadySQL, countOwnedSQL, kind, int64(needs.Class()))
 		if err := s.lookup(ctx, query, args...).Scan(&q.Count); err != nil {
 			return nil, s.readError("count queued program jobs", err)

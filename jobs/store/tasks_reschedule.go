@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // Reschedule moves the start of delayed program jobs to at, by the wall clock. A zero or past time means now.
@@ -17,7 +18,7 @@ func (s *TaskTable) Reschedule(ctx context.Context, ids []jobs.ID, from jobs.Wai
 		clear(out)
 		for i, id := range ids {
 			r, exists, err := w.rows.get(id)
-			if err == nil && exists && jobs.Sees(ctx, r.job) {
+			if err == nil && exists && rights.Sees(ctx, r.job) {
 				out[i], err = w.jobs.reschedule(r, from, at)
 			}
 			if err != nil {

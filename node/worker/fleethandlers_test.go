@@ -19,6 +19,7 @@ import (
 	"workmanager/jobs/hash/hashworker"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
 	"workmanager/node"
 	"workmanager/node/service/fleet"
 	"workmanager/node/service/keys"
@@ -37,7 +38,7 @@ type testFleet struct {
 
 // startFleet starts the worker, which is also given the nodes in others.
 func startFleet(t *testing.T, others ...string) *testFleet {
-	c, made := startNodeWith(t, node.Parts{}, fleet.Config{Kind: fleet.Process, MaxWorkers: fleet.Nothing, Runs: jobs.RunsHandlers})
+	c, made := startNodeWith(t, node.Parts{}, fleet.Config{Kind: fleet.Process, MaxWorkers: fleet.Nothing, Runs: registry.RunsHandlers})
 	f := &testFleet{t: t, client: c, operator: &client.Client{URLs: c.URLs, CAFile: c.CAFile, Token: made.Tokens["operator"]}}
 	t.Cleanup(f.operator.Close)
 	k, err := keys.Open(keys.Files{Dir: made.Folders["a"]}, time.Now, slog.New(slog.DiscardHandler))

@@ -9,6 +9,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/registry"
 	"workmanager/web/client"
 )
 
@@ -31,7 +32,7 @@ gcc -shared -fPIC -DWHO='"client"' -o libfoo.so.1 foo.c`
 	if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	program := jobs.Program{Name: "tool", Command: []string{"tool"}, Files: []jobs.ActionFile{{Path: "tool"}, {Path: "libfoo.so"}}}
+	program := registry.Program{Name: "tool", Command: []string{"tool"}, Files: []jobs.ActionFile{{Path: "tool"}, {Path: "libfoo.so"}}}
 	action, err := program.Run(jobs.Action{Kind: "tool", Files: []jobs.ActionFile{{Path: "libfoo.so.1"}}, Libraries: []string{"libfoo.so.1"}})
 	if err != nil {
 		t.Fatal(err)

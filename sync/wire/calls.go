@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 )
 
 // The parameters of GET /peer/changes, by which a node requests the peer's changed rows after a cursor. A number,
@@ -185,11 +186,11 @@ func (p *params) cursor(prefix string) jobs.Cursor {
 	return c
 }
 
-// effectBytes is the size of an encoded jobs.Effect: the job's ID and stored state.
+// effectBytes is the size of an encoded replica.Effect: the job's ID and stored state.
 const effectBytes = len(jobs.ID{}) + 1
 
 // effects decodes the peer's acknowledgements of applied rows with blobs.
-func (p *params) effects(name string) []jobs.Effect {
+func (p *params) effects(name string) []replica.Effect {
 	s, _ := p.get(name)
 	b, err := base64.RawURLEncoding.Strict().DecodeString(s)
 	if err != nil || len(b)%effectBytes != 0 || len(b) > MaxEffects*effectBytes {
@@ -197,9 +198,9 @@ func (p *params) effects(name string) []jobs.Effect {
 		return nil
 	}
 
-	var list []jobs.Effect
+	var list []replica.Effect
 	for ; len(b) > 0; b = b[effectBytes:] {
-		f := jobs.Effect{ID: jobs.ID(b[:effectBytes-1]), Rank: jobs.Rank(b[effectBytes-1])}
+		f := replica.Effect{ID: jobs.ID(b[:effectBytes-1]), Rank: jobs.Rank(b[effectBytes-1])}
 		if f.Rank > jobs.Completed {
 			p.fail(name, "invalid rank %d", f.Rank)
 			return nil

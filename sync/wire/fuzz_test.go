@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 )
 
 func FuzzFrame(f *testing.F) {
@@ -90,7 +91,7 @@ func FuzzRow(f *testing.F) {
 func FuzzRequest(f *testing.F) {
 	q := Request{Identity: wireIdentity(), Complete: true, Now: wireEpoch, Unlisted: true,
 		Cursor: jobs.Cursor{Boot: wireID(0x30), At: 20, SeenHead: 30, BackAt: 1, BackTo: 9}, Wait: time.Second, Rows: 500, Bytes: 1 << 19,
-		Effects: []jobs.Effect{{ID: wireID(0x40), Rank: jobs.Completed}, {ID: wireID(0x41)}}}
+		Effects: []replica.Effect{{ID: wireID(0x40), Rank: jobs.Completed}, {ID: wireID(0x41)}}}
 	f.Add(EncodeRequest(q).Encode())
 	f.Add(EncodeRequest(Request{Identity: wireIdentity()}).Encode())
 	f.Add(string(EncodeFloorRequest(FloorRequest{Identity: wireIdentity(), Floor: wireEpoch, Head: 9})))

@@ -6,6 +6,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/hash/hashlease"
+	"workmanager/jobs/replica"
 )
 
 // The peer long-polls the feed from a cursor; the head is the newest position. A peer without a valid cursor
@@ -44,7 +45,7 @@ type Request struct {
 	AckToken     uint64  // the newest ack token that the sender has received
 	// Effects lists the rows with blobs that the sender has applied since the last successful request.
 	// EffectsTo is the sequence number of the last entry.
-	Effects   []jobs.Effect
+	Effects   []replica.Effect
 	EffectsTo uint64
 	// ParkedFrom is a lower bound of the feed positions of rows waiting for blobs at the sender, or 0
 	// for none.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/quarantine"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/api/wire"
 	"workmanager/web/server/admission"
@@ -159,7 +161,7 @@ func withKindRights(keeper auth.Keeper, h handler) handler {
 					return jobs.Errorf(jobs.CodeForbidden, "%s may not filter by %s; use only kind and limit", auth.Monitor, name)
 				}
 			}
-			ctx = jobs.WithView(ctx, "")
+			ctx = rights.WithView(ctx, "")
 		}
 		return h(w, r.WithContext(ctx))
 	}
@@ -279,7 +281,7 @@ func (s *browseServer) getAction(ctx context.Context, req actionRequest) (api.Ac
 // pauseQueue serves POST /v1/queue, which pauses or resumes the queue or one kind.
 func (s *browseServer) pauseQueue(ctx context.Context, req api.QueueOrder) (api.PauseList, error) {
 	id, err := s.newID(ctx, "")
-	if err = cmp.Or(err, jobs.CheckKind("body", cmp.Or(req.Kind, jobs.ChainKind)), jobs.CheckReason("body", req.Reason)); err != nil {
+	if err = cmp.Or(err, jobs.CheckKind("body", cmp.Or(req.Kind, jobs.ChainKind)), quarantine.CheckReason("body", req.Reason)); err != nil {
 		return api.PauseList{}, err
 	}
 	caller, _ := auth.CallerOf(ctx) // unnamed on a node without tokens

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 )
 
@@ -17,7 +18,7 @@ func (s *browseServer) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.R
 		return api.RunControl{}, err
 	}
 	v := jobs.Invocation{
-		InvocationKey: jobs.InvocationKey{Owner: jobs.OwnerOf(ctx), Run: h.Run, ID: h.Invocation},
+		InvocationKey: jobs.InvocationKey{Owner: rights.OwnerOf(ctx), Run: h.Run, ID: h.Invocation},
 		Kind:          h.Kind, Label: h.Label, Worker: h.Worker, Slots: h.Slots, Launch: jobs.Launch{Program: h.Program, Stdin: h.Stdin, Dir: h.Dir},
 		Total: h.Total, Growing: h.Growing, Done: h.Done, Failed: h.Failed, Ended: h.Ended, Host: h.Host,
 	}

@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/lib/lazyregexp"
+	"workmanager/jobs/rights"
 	"workmanager/web/server/admission"
 	"workmanager/web/server/channel"
 )
@@ -157,7 +158,7 @@ func (s *channelServer) storeMessages(ctx context.Context, name string, messages
 		}
 		stored[i] = channel.Message{Payload: strings.TrimSuffix(string(text), "\n"), At: m.At, To: m.To}
 	}
-	s.store.Publish(channel.Key{Owner: jobs.OwnerOf(ctx), Name: name}, stored)
+	s.store.Publish(channel.Key{Owner: rights.OwnerOf(ctx), Name: name}, stored)
 	return nil
 }
 
@@ -246,7 +247,7 @@ func (r *channelReply) appendJSON(b []byte) []byte {
 
 // read serves GET /v1/channels/{name}.
 func (s *channelServer) read(ctx context.Context, req channelRequest) (channelReply, error) {
-	key := channel.Key{Owner: jobs.OwnerOf(ctx), Name: req.name}
+	key := channel.Key{Owner: rights.OwnerOf(ctx), Name: req.name}
 	if req.after == nil {
 		return channelReply{channel.Page{Cursor: s.store.Start(key)}}, nil
 	}

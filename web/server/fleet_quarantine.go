@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"workmanager/jobs"
+	"workmanager/jobs/quarantine"
 	"workmanager/web/api"
 	"workmanager/web/server/auth"
 )
@@ -26,11 +27,11 @@ func (q *quarantineCommand) read(p *params) error {
 	}
 	if q.worker, given = p.get("worker"); !given {
 		p.problems.add(errMissing("query", "worker", "the name of a worker"))
-	} else if err := jobs.CheckWorker("query", q.worker); err != nil {
+	} else if err := quarantine.CheckWorker("query", q.worker); err != nil {
 		p.problems.add(err)
 	}
 	q.reason, _ = p.get("reason")
-	p.problems.add(jobs.CheckReason("query", q.reason))
+	p.problems.add(quarantine.CheckReason("query", q.reason))
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/api/timetext"
 	"workmanager/web/api/wire"
@@ -80,7 +81,7 @@ func (p *params) worker() string {
 	if len(v) > maxWorkerBytes || strings.IndexFunc(v, func(r rune) bool { return r <= ' ' || r > '~' }) >= 0 {
 		p.problems.add(jobs.Invalid("query", "worker", "value_error.str", "%q is not 1 to %d visible ASCII characters", jobs.Clip(v), maxWorkerBytes))
 	}
-	if v != "" && !jobs.Enrolled(p.r.Context()) { // an enrolled worker cannot choose its name
+	if v != "" && !rights.Enrolled(p.r.Context()) { // an enrolled worker cannot choose its name
 		return v
 	}
 	if c, known := auth.CallerOf(p.r.Context()); known && c.Name != "" {
@@ -110,7 +111,7 @@ func (p *params) pathKinds() []string {
 func (p *params) servesAll(kinds []string) bool {
 	var served, other string
 	for _, kind := range kinds {
-		if jobs.Serves(p.r.Context(), kind) {
+		if rights.Serves(p.r.Context(), kind) {
 			served = kind
 		} else {
 			other = kind
@@ -155,17 +156,17 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	lookup := p.nameLookup() // before the view changes
 	// A client leases only its own jobs, even with Config.Shared: other clients' arguments must not
 	// reach the client's programs. The exception is a kind that its token serves.
-	if owner := jobs.OwnerOf(r.Context()); owner != "" {
+	if owner := rights.OwnerOf(r.Context()); owner != "" {
 		if !p.servesAll(kinds) {
 			q.Owner = owner
 		}
-		r = r.WithContext(jobs.WithView(r.Context(), q.Owner))
+		r = r.WithContext(rights.WithView(r.Context(), q.Owner))
 	}
 
 	// In the parameter "as", a fleet worker names the client on whose behalf its handler program runs. The node needs
 	// this because a newer version of the program may be registered for another client.
-	if client, _ := p.get("as"); client != "" && jobs.IsFleetWorker(r.Context()) {
-		r = r.WithContext(jobs.WithView(r.Context(), client))
+	if client, _ := p.get("as"); client != "" && rights.IsFleetWorker(r.Context()) {
+		r = r.WithContext(rights.WithView(r.Context(), client))
 	}
 
 	if err := p.problems.err(); err != nil {
@@ -248,10 +249,10 @@ func groupAndLabel(ctx context.Context, l *jobs.TaskLease) (group, label string)
 // actsAsOwner reports whether the caller acts for the given owner of a job: it is that client, a fleet worker that runs
 // that client's handlers, or an operator.
 func actsAsOwner(ctx context.Context, owner string) bool {
-	if jobs.Enrolled(ctx) {
-		return jobs.IsFleetWorker(ctx) && owner != "" && jobs.ViewOf(ctx) == owner
+	if rights.Enrolled(ctx) {
+		return rights.IsFleetWorker(ctx) && owner != "" && rights.ViewOf(ctx) == owner
 	}
-	client := jobs.OwnerOf(ctx)
+	client := rights.OwnerOf(ctx)
 	return client == "" || client == owner
 }
 

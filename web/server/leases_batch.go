@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/blobstore"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/server/admission"
 )
@@ -100,11 +101,11 @@ type nameLookup struct {
 // nameLookup reads the header api.HeaderLookup. An enrolled worker gets no lookup, since it may not list jobs.
 func (p *params) nameLookup() nameLookup {
 	kind := p.r.Header.Get(api.HeaderLookup)
-	if kind == "" || jobs.Enrolled(p.r.Context()) {
+	if kind == "" || rights.Enrolled(p.r.Context()) {
 		return nameLookup{}
 	}
 	p.problems.add(jobs.CheckKind("header", kind))
-	return nameLookup{kind: kind, view: jobs.ViewOf(p.r.Context())}
+	return nameLookup{kind: kind, view: rights.ViewOf(p.r.Context())}
 }
 
 // lookUpNames sets the batch's Lookup and each job's Found, unless the lookup fails. It must follow the commit of the
@@ -118,7 +119,7 @@ func (s *leaseServer) lookUpNames(ctx context.Context, lookup nameLookup, batch 
 	for i := range batch.Jobs {
 		names[i], _, _ = strings.Cut(batch.Jobs[i].Name, " ")
 	}
-	found, err := s.browser.MayHaveNames(jobs.WithView(ctx, lookup.view), lookup.kind, names)
+	found, err := s.browser.MayHaveNames(rights.WithView(ctx, lookup.view), lookup.kind, names)
 	if err != nil {
 		s.log.Debug("cannot look up the names of leased jobs", "err", err)
 		return
@@ -210,8 +211,8 @@ func (s *leaseServer) leasedInput(w http.ResponseWriter, r *http.Request) error 
 	}
 
 	ctx := r.Context()
-	if jobs.Serves(ctx, l.Job.Kind) { // the job may be another client's
-		ctx = jobs.WithView(ctx, "")
+	if rights.Serves(ctx, l.Job.Kind) { // the job may be another client's
+		ctx = rights.WithView(ctx, "")
 	}
 	f, err := s.tasks.Input(ctx, l.Job.ID)
 	if jobs.CodeOf(err) == jobs.CodeNotCompleted { // the job has just ended

@@ -5,6 +5,8 @@ import (
 	"net/http"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/server/admission"
 	"workmanager/web/server/auth"
@@ -13,25 +15,25 @@ import (
 // Registry stores the programs that operators register. A job selects a program by kind: NAME[@VERSION].
 type Registry interface {
 	// Programs returns every version.
-	Programs(ctx context.Context) (jobs.Programs, error)
+	Programs(ctx context.Context) (registry.Programs, error)
 	// AddProgram registers p idempotently. If p has no version, it gets the next version number. The caller
 	// remains responsible for releasing the files.
-	AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error)
+	AddProgram(ctx context.Context, p registry.Program, files []jobs.OrderFile) (registry.Program, jobs.Durability, error)
 	// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed versions.
-	RemoveProgram(ctx context.Context, kind string) (jobs.Programs, jobs.Durability, error)
+	RemoveProgram(ctx context.Context, kind string) (registry.Programs, jobs.Durability, error)
 	// RemoveRegistration is like RemoveProgram, but removes only the registration with this ID.
-	RemoveRegistration(ctx context.Context, kind string, id jobs.ID) (jobs.Programs, jobs.Durability, error)
+	RemoveRegistration(ctx context.Context, kind string, id jobs.ID) (registry.Programs, jobs.Durability, error)
 	// Allows returns an error if the registry forbids the submission.
 	Allows(ctx context.Context, o *jobs.Order) error
 
 	// HandlerPrograms returns the versions that the calling worker of the fleet must run, and HandlerFile
 	// opens their files.
-	HandlerPrograms(ctx context.Context) (jobs.Programs, error)
+	HandlerPrograms(ctx context.Context) (registry.Programs, error)
 	HandlerFile(ctx context.Context, kind string, sum jobs.Value) (jobs.File, error)
 	// IsRemoved reports whether a registration was removed. That is not true of one that has yet to arrive from the peer.
 	IsRemoved(ctx context.Context, registration jobs.ID) (bool, error)
 	// HandlerProblem returns why the fleet cannot run a handler program, or "".
-	HandlerProblem(p *jobs.Program) string
+	HandlerProblem(p *registry.Program) string
 }
 
 // registryServer serves the registered programs.
@@ -51,9 +53,9 @@ func (s *registryServer) listPrograms(ctx context.Context, _ emptyRequest) (api.
 
 // programsOf converts the selected versions to their API form. Clients (callers for whom OwnerOf is not "")
 // see no details, and no handler programs of others. all is needed to find each program's default version.
-func (s *registryServer) programsOf(ctx context.Context, selected, all jobs.Programs) api.ProgramList {
+func (s *registryServer) programsOf(ctx context.Context, selected, all registry.Programs) api.ProgramList {
 	l := api.ProgramList{Programs: []api.Program{}}
-	client := jobs.OwnerOf(ctx)
+	client := rights.OwnerOf(ctx)
 	for _, p := range selected {
 		if p.HasHandlers() && client != "" && client != p.As {
 			continue
@@ -72,7 +74,7 @@ func (s *registryServer) programsOf(ctx context.Context, selected, all jobs.Prog
 	return l
 }
 
-func programOf(p *jobs.Program) api.Program {
+func programOf(p *registry.Program) api.Program {
 	out := api.Program{
 		Kind: p.Kind(), Name: p.Name, Version: p.Version, Command: p.Command, Needs: needsOf(p.Needs), Expect: p.Expect.Seconds(),
 		ID: p.ID.String(), AddedAt: p.AddedAt, AddedBy: p.By,
@@ -87,18 +89,18 @@ func programOf(p *jobs.Program) api.Program {
 
 // changePrograms returns a handler that applies change to the registry, audits the result, and
 // responds with the affected versions.
-func (s *registryServer) changePrograms(action string, change func(w http.ResponseWriter, r *http.Request, p jobs.Program) (jobs.Programs, jobs.Durability, error)) handler {
+func (s *registryServer) changePrograms(action string, change func(w http.ResponseWriter, r *http.Request, p registry.Program) (registry.Programs, jobs.Durability, error)) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		ctx, kind := r.Context(), r.PathValue("kind")
 		caller, known := auth.CallerOf(ctx)
 		if !known {
 			return jobs.Errorf(jobs.CodeForbidden, "this node requires no tokens, so any caller could make a worker execute any program; start the node with --keys")
 		}
-		name, version, err := jobs.SplitProgram("path", kind)
+		name, version, err := registry.SplitProgram("path", kind)
 		if err != nil {
 			return err
 		}
-		changed, d, err := change(w, r, jobs.Program{Name: name, Version: version, By: caller.Name})
+		changed, d, err := change(w, r, registry.Program{Name: name, Version: version, By: caller.Name})
 		if err != nil {
 			s.audit.Action(ctx, action, kind, err)
 			return err
@@ -117,7 +119,7 @@ func (s *registryServer) changePrograms(action string, change func(w http.Respon
 }
 
 // addProgram implements PUT /v1/programs/{kind}.
-func (s *registryServer) addProgram(w http.ResponseWriter, r *http.Request, p jobs.Program) (_ jobs.Programs, d jobs.Durability, err error) {
+func (s *registryServer) addProgram(w http.ResponseWriter, r *http.Request, p registry.Program) (_ registry.Programs, d jobs.Durability, err error) {
 	var in api.Registration
 	text, err := s.transport.readBody(w, r, jobs.MaxActionBytes)
 	if err == nil {
@@ -140,11 +142,11 @@ func (s *registryServer) addProgram(w http.ResponseWriter, r *http.Request, p jo
 	p.Slots, p.PerProcess = in.Slots, in.PerProcess
 	p.MaxRSS = in.MaxRSS
 	p, d, err = s.registry.AddProgram(r.Context(), p, o.Files)
-	return jobs.Programs{p}, d, err
+	return registry.Programs{p}, d, err
 }
 
 // removeProgram implements DELETE /v1/programs/{kind}.
-func (s *registryServer) removeProgram(_ http.ResponseWriter, r *http.Request, _ jobs.Program) (jobs.Programs, jobs.Durability, error) {
+func (s *registryServer) removeProgram(_ http.ResponseWriter, r *http.Request, _ registry.Program) (registry.Programs, jobs.Durability, error) {
 	p := params{r: r}
 	id := p.registration()
 	if err := p.problems.err(); err != nil {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/server/auth"
 )
@@ -25,7 +26,7 @@ type handlerServer struct {
 // worker takes a 404 to mean that the node runs an earlier release that lacks the route.
 func (s *handlerServer) fleetOnly(h handler) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		if !jobs.IsFleetWorker(r.Context()) {
+		if !rights.IsFleetWorker(r.Context()) {
 			return jobs.Errorf(jobs.CodeForbidden, "only the workers that the fleet has started run handler programs; elsewhere, use 'workmanager worker --handlers -- COMMAND' with a client's token")
 		}
 		return h(w, r)
@@ -34,7 +35,7 @@ func (s *handlerServer) fleetOnly(h handler) handler {
 
 // pollHandlers serves POST /worker/handlers.
 func (s *handlerServer) pollHandlers(ctx context.Context, req api.HandlerReport) (api.HandlerOrders, error) {
-	worker := jobs.WorkerOf(ctx)
+	worker := rights.WorkerOf(ctx)
 	s.report(worker, req.Versions)
 	programs, err := s.registry.HandlerPrograms(ctx)
 	if err != nil {

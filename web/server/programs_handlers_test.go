@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
 	"workmanager/node"
 	nodefleet "workmanager/node/service/fleet"
 	"workmanager/node/service/keys"
@@ -39,7 +40,7 @@ func (o *owners) fleetKeys(name string) *keys.Keys {
 
 // startHandlers returns a node with the sandboxed program "prog", and the enrolled workers "outside",
 // "process" and "instance". The last two belong to the fleet.
-func startHandlers(t *testing.T, runs jobs.FleetRuns) *owners {
+func startHandlers(t *testing.T, runs registry.FleetRuns) *owners {
 	o := startOwners(t, node.ClientsOwn, func(cfg *node.Config) {
 		cfg.Fleet = nodefleet.Config{Kind: nodefleet.Process, MaxWorkers: nodefleet.Nothing, Runs: runs}
 		if _, _, err := keys.CreateToken(filepath.Dir(cfg.Keys.Dir), keys.Operator, "ops", 0, time.Now()); err != nil {
@@ -100,7 +101,7 @@ func (o *owners) leaseAll(who, target string) (names []string) {
 
 // handlerRequest is a request for jobs in TestHandlers_whoGetsWhichJobs.
 type handlerRequest struct {
-	runs  jobs.FleetRuns
+	runs  registry.FleetRuns
 	who   string
 	kinds []string // nil for any
 	as    string
@@ -122,10 +123,10 @@ func (r handlerRequest) gets(owner, kind string) bool {
 		return kind == "prog"
 	}
 	if r.as == "" {
-		return kind == "prog" && r.runs != jobs.RunsHandlers
+		return kind == "prog" && r.runs != registry.RunsHandlers
 	}
 	isServed := kind == "thumb" || kind == "publish"
-	return isServed && r.kinds != nil && r.as == "alice" && owner == "alice" && r.runs != jobs.RunsPrograms
+	return isServed && r.kinds != nil && r.as == "alice" && owner == "alice" && r.runs != registry.RunsPrograms
 }
 
 // Guarantee: credentials.
@@ -133,7 +134,7 @@ func TestHandlers_whoGetsWhichJobs(t *testing.T) {
 	tier.Slow(t)
 	jobstest.SkipIfRace(t)
 	t.Parallel()
-	for _, runs := range []jobs.FleetRuns{jobs.RunsPrograms, jobs.RunsHandlers, jobs.RunsBoth} {
+	for _, runs := range []registry.FleetRuns{registry.RunsPrograms, registry.RunsHandlers, registry.RunsBoth} {
 		t.Run(runs.String(), func(t *testing.T) {
 			t.Parallel()
 			o := startHandlers(t, runs)
@@ -177,7 +178,7 @@ func TestHandlers_whoGetsWhichJobs(t *testing.T) {
 
 func TestHandlers_ordersAndFiles(t *testing.T) {
 	t.Parallel()
-	o := startHandlers(t, jobs.RunsBoth)
+	o := startHandlers(t, registry.RunsBoth)
 	sum := valueOf(startScript)
 	o.must("operator", "PUT", "/v1/contents/"+sum, startScript)
 	files := `"files":[{"path":"app/start.sh","executable":true,"sha512":"` + sum + `"}]`
@@ -228,7 +229,7 @@ func TestHandlers_ordersAndFiles(t *testing.T) {
 // Guarantee: credentials.
 func TestHandlers_credentialIsTheClientsUntilItsTokenEnds(t *testing.T) {
 	t.Parallel()
-	o := startHandlers(t, jobs.RunsHandlers)
+	o := startHandlers(t, registry.RunsHandlers)
 	o.must("operator", "PUT", "/v1/programs/app", appRegistration)
 	first := o.orders("instance")[0]
 	o.tokens["handler"] = first.Credential
@@ -288,10 +289,10 @@ func TestHandlers_credentialIsTheClientsUntilItsTokenEnds(t *testing.T) {
 
 func TestHandlers_refusedRegistrationNamesCauseAndRemedy(t *testing.T) {
 	t.Parallel()
-	if _, body := startHandlers(t, jobs.RunsPrograms).do("operator", "PUT", "/v1/programs/app", appRegistration); !strings.Contains(body, "--fleet-runs handlers") {
+	if _, body := startHandlers(t, registry.RunsPrograms).do("operator", "PUT", "/v1/programs/app", appRegistration); !strings.Contains(body, "--fleet-runs handlers") {
 		t.Errorf("without the opt-in: %s", body)
 	}
-	o := startHandlers(t, jobs.RunsHandlers)
+	o := startHandlers(t, registry.RunsHandlers)
 	o.must("operator", "PUT", "/v1/programs/app", appRegistration)
 	o.must("operator", "PUT", "/v1/programs/mail", `{"command":["cat"],"serves":["mail","sms@2"],"as":"bob"}`)
 	expect := func(name, fields, want string) {
@@ -324,7 +325,7 @@ func TestHandlers_refusedRegistrationNamesCauseAndRemedy(t *testing.T) {
 	} {
 		expect(c[0], c[1], c[2])
 	}
-	for i := 2; i < jobs.MaxHandlerPrograms; i++ {
+	for i := 2; i < registry.MaxHandlerPrograms; i++ {
 		o.must("operator", "PUT", fmt.Sprint("/v1/programs/p", i), fmt.Sprintf(`{"command":["cat"],"serves":["k%d"],"as":"alice"}`, i))
 	}
 	expect("new", `,"serves":["k"],"as":"alice"`, "limit of 8 handler programs")

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/space"
 	"workmanager/web"
 	"workmanager/web/api"
@@ -219,8 +220,8 @@ func withFollowUps(next handler) handler {
 // withSpotNotices reports the Spot notice that any request of a fleet worker may carry.
 func withSpotNotices(next handler, report func(worker string)) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		if r.Header.Get(workloop.HeaderSpotNotice) != "" && jobs.IsFleetWorker(r.Context()) {
-			report(jobs.WorkerOf(r.Context()))
+		if r.Header.Get(workloop.HeaderSpotNotice) != "" && rights.IsFleetWorker(r.Context()) {
+			report(rights.WorkerOf(r.Context()))
 		}
 		return next(w, r)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/api/wire"
 	"workmanager/web/server/admission"
@@ -54,7 +55,7 @@ func (s *cronServer) serve(h func(w http.ResponseWriter, r *http.Request, owner 
 			}
 		}
 		owner, _ := queryLast(r.URL.RawQuery, "owner")
-		caller := jobs.OwnerOf(r.Context())
+		caller := rights.OwnerOf(r.Context())
 		if caller != "" && owner != "" && owner != caller {
 			return jobs.Errorf(jobs.CodeForbidden, "client %q manages only its own schedules: omit owner, or use an operator's token", caller)
 		}
@@ -168,7 +169,7 @@ func (r scheduleRunReply) status() int {
 // checkOwner returns an error unless the caller may give a new schedule to owner.
 func (s *cronServer) checkOwner(ctx context.Context, owner string) error {
 	switch {
-	case jobs.OwnerOf(ctx) != "":
+	case rights.OwnerOf(ctx) != "":
 		return nil
 	case owner == "" && !s.gate.Open:
 		return errOwnerMissing()

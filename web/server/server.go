@@ -42,7 +42,7 @@ type Config struct {
 	// Sign returns the signed receipt of a completed job.
 	Sign func(j jobs.Job) (receipt.Signed, error)
 	// NewID returns the ID of a new job: a fresh ID if key is "", and otherwise always the same ID for the
-	// same key and owner (jobs.OwnerOf).
+	// same key and owner (rights.OwnerOf).
 	NewID func(ctx context.Context, key string) (jobs.ID, error)
 	// OpenOf returns the number of open jobs of an owner, at both nodes.
 	OpenOf func(owner string) int64

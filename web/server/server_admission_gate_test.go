@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/web/server/auth"
 )
 
@@ -69,7 +70,7 @@ func TestRules(t *testing.T) {
 func TestRoutes_refuseARequestWithoutRights(t *testing.T) {
 	lost := map[string]context.Context{
 		"a bare context":            t.Context(),
-		"a view that was set later": jobs.WithView(t.Context(), ""),
+		"a view that was set later": rights.WithView(t.Context(), ""),
 	}
 	for _, rt := range New(Config{Limits: jobs.DefaultLimits()}).routes {
 		if rt.roles == anyone {

@@ -109,7 +109,7 @@ type StatusReporter interface {
 }
 
 // Tasks stores and leases program jobs. Every write commits before returning. The request's
-// context restricts a client to its own jobs; see jobs.WithView.
+// context restricts a client to its own jobs; see rights.WithView.
 type Tasks interface {
 	// Receive stores a body of at most Limits.InputBytes. The caller must release the upload.
 	Receive(ctx context.Context, body io.Reader) (jobs.Upload, error)

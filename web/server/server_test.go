@@ -17,6 +17,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/registry"
 	"workmanager/node"
 	"workmanager/node/tests/nodetest"
 	"workmanager/web/api"
@@ -270,8 +271,8 @@ func (f *fake) Orders(jobs.Worker) jobs.Orders { return f.orders }
 // noPrograms is an empty registry.
 type noPrograms struct{ server.Registry }
 
-func (noPrograms) Programs(context.Context) (jobs.Programs, error) { return nil, nil }
-func (noPrograms) Allows(context.Context, *jobs.Order) error       { return nil }
+func (noPrograms) Programs(context.Context) (registry.Programs, error) { return nil, nil }
+func (noPrograms) Allows(context.Context, *jobs.Order) error           { return nil }
 
 // server returns a Server over f.
 func (f *fake) server(t testing.TB) *server.Server {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/server/auth"
 )
@@ -22,8 +23,8 @@ func viewerOf(ctx context.Context) viewer {
 	return viewer{
 		isClient:     isAuthenticated && c.Role != auth.Operator,
 		isMonitor:    c.Role == auth.Monitor,
-		owner:        jobs.OwnerOf(ctx),
-		visibleOwner: jobs.ViewOf(ctx),
+		owner:        rights.OwnerOf(ctx),
+		visibleOwner: rights.ViewOf(ctx),
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/api/wire"
 	"workmanager/web/server/admission"
@@ -119,7 +120,7 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	p := params{r: r}
-	req := &batchRequest{s: s, ctx: r.Context(), ack: p.ack(), key: p.key(), owner: jobs.OwnerOf(r.Context()), memory: s.transport.allowanceOf(w, r)}
+	req := &batchRequest{s: s, ctx: r.Context(), ack: p.ack(), key: p.key(), owner: rights.OwnerOf(r.Context()), memory: s.transport.allowanceOf(w, r)}
 	req.worker, req.ttl = p.requestedLease()
 	wantsJobs := p.flag("jobs")
 	if err := p.problems.err(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/api/wire"
 	"workmanager/web/server/upload"
@@ -153,7 +154,7 @@ func (s *submitServer) prepareProgramJob(ctx context.Context, sub *submission) (
 	if err := checkLeasable(&sub.Order); err != nil {
 		return err
 	}
-	sub.Owner = jobs.OwnerOf(ctx)
+	sub.Owner = rights.OwnerOf(ctx)
 	if sub.ID, err = s.newID(ctx, sub.key); err == nil {
 		err = pinFiles(ctx, s.tasks, sub)
 	}

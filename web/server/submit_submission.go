@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 	"workmanager/web/server/admission"
 	"workmanager/web/server/upload"
@@ -205,7 +206,7 @@ func (s *submitServer) enqueueOne(w http.ResponseWriter, r *http.Request, sub *s
 		if err = s.prepareProgramJob(ctx, sub); err == nil {
 			out, err = s.tasks.Submit(ctx, []jobs.Order{sub.Order}, sub.ack)
 		}
-	} else if j, err = s.newJob(ctx, sub, jobs.OwnerOf(ctx)); err == nil {
+	} else if j, err = s.newJob(ctx, sub, rights.OwnerOf(ctx)); err == nil {
 		out, err = s.queue.EnqueueOne(ctx, j, sub.ack)
 	}
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/quarantine"
 )
 
 // A worker that crashes with many hash jobs is weak evidence against any single job.
@@ -29,7 +30,7 @@ const crashTTL = time.Minute
 const soloLossesPerBlame = 5
 
 // stableWorkerName returns the part of a worker's identity that is the same across restarts.
-func stableWorkerName(worker string) string { return jobs.SubjectOf(worker).Worker }
+func stableWorkerName(worker string) string { return quarantine.SubjectOf(worker).Worker }
 
 // recordLoss records that the job's worker crashed. alone means that the worker held no other job.
 func (e *entry) recordLoss(worker string, alone bool) {

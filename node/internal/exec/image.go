@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"workmanager/jobs"
 	"workmanager/jobs/lib/textfile"
+	"workmanager/jobs/registry"
 )
 
 // "workmanager program add" registers a program: it uploads the program and its --with files for workers to run.
@@ -78,7 +78,7 @@ func releasesWithout(has func(debianRelease) bool) string {
 func ImageWarnings(program string, files []string) (warnings []string) {
 	var attached []string
 	for _, name := range files {
-		if jobs.IsLibrary(name) {
+		if registry.IsLibrary(name) {
 			attached = append(attached, LibraryNames(name)...)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/hashjobs"
 	"workmanager/web/api"
@@ -55,7 +56,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 	}
 
 	if q.Filter != nil {
-		own, visible := q.Filter.For(ctx)
+		own, visible := rights.Restrict(ctx, *q.Filter)
 		q.Filter = &own
 		if !visible {
 			q.Filter = nil // the action has no IDs either, and so no jobs
@@ -157,7 +158,7 @@ func (b *Browser) checkBehind(ctx context.Context, a *action, ids []jobs.ID, q j
 }
 
 func newAction(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (a *action, err error) {
-	a = &action{Action: api.Action{Do: req.Do, Jobs: int64(len(ids))}, owner: jobs.OwnerOf(ctx), state: req.State}
+	a = &action{Action: api.Action{Do: req.Do, Jobs: int64(len(ids))}, owner: rights.OwnerOf(ctx), state: req.State}
 	if req.Filter != nil && len(req.Filter.Names()) > 0 {
 		a.Filters = append([]string{}, req.Filter.Names()...) // nil would omit the member
 	}
@@ -466,7 +467,7 @@ func (b *Browser) localAction(ctx context.Context, id string) (api.Action, error
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, a := range b.actions {
-		if a.ID == id && a.owner == jobs.OwnerOf(ctx) {
+		if a.ID == id && a.owner == rights.OwnerOf(ctx) {
 			return a.Action, nil
 		}
 	}

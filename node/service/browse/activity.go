@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -14,7 +15,7 @@ import (
 // Activity describes the caller's jobs of a kind that ended within the last span, in periods of length step. It also
 // lists the next delayed jobs. It reads only stored jobs, so both nodes give the same figures, also after a restart.
 func (b *Browser) Activity(ctx context.Context, kind string, span, step time.Duration) (api.KindActivity, error) {
-	f, _ := jobs.Filter{Kind: kind}.For(ctx) // without an owner, the filter is always visible to the caller
+	f, _ := rights.Restrict(ctx, jobs.Filter{Kind: kind}) // without an owner, the filter is always visible to the caller
 	since := b.Store.TaskTable.Now().UTC().Truncate(step).Add(step - span)
 	a := api.KindActivity{StepSeconds: int(step.Seconds())}
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/commit"
 	"workmanager/node/service/hashjobs"
@@ -42,7 +43,7 @@ type Config struct {
 
 // Browser implements server.Browser. It is safe for concurrent use.
 //
-// Each exported method that takes a filter first restricts it to the caller's jobs, with [jobs.Filter.For], and reads
+// Each exported method that takes a filter first restricts it to the caller's jobs, with [rights.Restrict], and reads
 // nothing if no job can match. The other methods trust their filter.
 type Browser struct {
 	Config
@@ -82,7 +83,7 @@ func inSlot[T any](ctx context.Context, b *Browser, cost jobs.ReadCost, read fun
 
 // Totals counts the jobs matching f, including the unsubmitted inputs of live runs.
 func (b *Browser) Totals(ctx context.Context, f jobs.Filter) (jobs.Totals, error) {
-	f, visible := f.For(ctx)
+	f, visible := rights.Restrict(ctx, f)
 	if !visible {
 		return jobs.Totals{}, nil
 	}
@@ -102,7 +103,7 @@ func (b *Browser) MayHaveNames(ctx context.Context, kind string, names []string)
 	if jobs.Reserved(kind) { // its rows are not jobs
 		return make([]bool, len(names)), nil
 	}
-	return b.Store.Browser.MayHaveNames(ctx, kind, jobs.ViewOf(ctx), names)
+	return b.Store.Browser.MayHaveNames(ctx, kind, rights.ViewOf(ctx), names)
 }
 
 // rowTotals counts the submitted jobs matching f.
@@ -135,7 +136,7 @@ func (b *Browser) groups(ctx context.Context, f jobs.Filter, by store.Grouping, 
 
 // Runs groups the jobs matching f by run.
 func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunList, error) {
-	f, visible := f.For(ctx)
+	f, visible := rights.Restrict(ctx, f)
 	if !visible {
 		return api.RunList{Runs: []api.Run{}, Owners: []api.OwnerJobs{}}, nil
 	}
@@ -291,10 +292,10 @@ func isUnused(k *api.Kind) bool {
 // If f also names an owner, a kind without jobs is listed only if it has workers or settings.
 func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error) {
 	l, err := b.listKinds(ctx, f, limit)
-	if err != nil || !selectsOnlyKind(f) || !jobs.Serves(ctx, f.Kind) {
+	if err != nil || !selectsOnlyKind(f) || !rights.Serves(ctx, f.Kind) {
 		return l, err
 	}
-	ofAllOwners, err := b.listKinds(jobs.WithView(ctx, ""), f, limit)
+	ofAllOwners, err := b.listKinds(rights.WithView(ctx, ""), f, limit)
 	if err != nil {
 		return api.KindList{}, err
 	}
@@ -305,7 +306,7 @@ func (b *Browser) Kinds(ctx context.Context, f jobs.Filter, limit int) (api.Kind
 // listKinds is Kinds with the demand of only the jobs that the caller sees.
 func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.KindList, error) {
 	keepUnused := selectsOnlyKind(f)
-	f, visible := f.For(ctx)
+	f, visible := rights.Restrict(ctx, f)
 	if !visible {
 		return api.KindList{Kinds: []api.Kind{}}, nil
 	}
@@ -399,7 +400,7 @@ func (b *Browser) listKinds(ctx context.Context, f jobs.Filter, limit int) (api.
 
 // cost returns the fleet's price in dollars for a job of the given duration. Only operators see prices.
 func (b *Browser) cost(ctx context.Context, seconds float64, n jobs.Needs) float64 {
-	if jobs.OwnerOf(ctx) != "" {
+	if rights.OwnerOf(ctx) != "" {
 		return 0
 	}
 	return b.CorePrice() * float64(max(n.Cores, 1)) * seconds / time.Hour.Seconds()

@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/programjobs"
 	"workmanager/node/service/programjobs/programjobstest"
@@ -26,7 +27,7 @@ type fixture struct {
 }
 
 func newFixture(t testing.TB) *fixture {
-	client := func(name string) context.Context { return jobs.WithView(jobs.WithOwner(t.Context(), name), name) }
+	client := func(name string) context.Context { return rights.WithView(rights.WithOwner(t.Context(), name), name) }
 	f := &fixture{t: t, alice: client("alice"), bob: client("bob"), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 	now := func() time.Time { return f.now }
 	n := programjobstest.Open(t, t.TempDir(), store.Options{Now: now, KeepContents: 24 * time.Hour}, programjobs.Config{})

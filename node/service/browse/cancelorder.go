@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // This file puts the jobs of a cancel or purge in the order of hashjobs.CompareForCancel.
@@ -19,7 +20,7 @@ func (b *Browser) sortJobs(ctx context.Context, ids []jobs.ID, compare func(a, b
 			return nil, err
 		}
 		views[i].ID = id
-		if row != nil && jobs.Sees(ctx, row.Job) {
+		if row != nil && rights.Sees(ctx, row.Job) {
 			views[i].Job = row.Job
 		}
 	}

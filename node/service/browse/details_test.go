@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/rights"
 )
 
 // submitToGroup adds a gzip job to an owner's group "acct-7".
@@ -16,7 +17,7 @@ func (f *fixture) submitToGroup(owner string, mode jobs.GroupMode, runAt time.Ti
 		ID: jobs.ID{0, byte(f.submitted)}, Owner: owner, Retries: 1, RunAt: runAt,
 		Group: jobs.Group{Key: "acct-7", Mode: mode}, Action: jobs.Action{Kind: "gzip"},
 	}
-	out := jobstest.Must(f.tasks.Dispatcher.Submit(jobs.WithOwner(f.t.Context(), owner), []jobs.Order{order}, jobs.AckDefault))[0]
+	out := jobstest.Must(f.tasks.Dispatcher.Submit(rights.WithOwner(f.t.Context(), owner), []jobs.Order{order}, jobs.AckDefault))[0]
 	return jobstest.Must(out.Job.ID, out.Err)
 }
 

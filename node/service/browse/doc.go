@@ -1,5 +1,5 @@
 // Package browse counts jobs, groups jobs by run, error or kind, and applies bulk actions. A live run is a
-// running "workmanager run". A client may see only its own jobs: see jobs.Filter.For.
+// running "workmanager run". A client may see only its own jobs: see rights.Restrict.
 //
 //	browse.go    Browser, and the lists of jobs, runs and kinds
 //	idsuffix.go  finds jobs by the end of their ID

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 	"workmanager/web/api/wire"
@@ -14,7 +15,7 @@ const maxPageOutputs = 4 << 20
 
 // Ended returns ended jobs of the caller's run, with their stderr and small outputs. ids is req.IDs, parsed.
 func (b *Browser) Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) (out api.EndedJobs, err error) {
-	owner := jobs.OwnerOf(ctx)
+	owner := rights.OwnerOf(ctx)
 	page, cursor, err := b.Store.Browser.Ended(ctx, store.EndedQuery{Owner: owner, Run: req.Run, IDs: ids, After: req.After})
 	if err != nil {
 		return out, err

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -22,7 +23,7 @@ const (
 // Failures groups the failed jobs matching f by error and kind. With jobs.WaitRetrying, it groups the retrying jobs.
 func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.FailureList, error) {
 	l := api.FailureList{Failures: []api.Failure{}}
-	f, visible := f.For(ctx)
+	f, visible := rights.Restrict(ctx, f)
 	if !visible {
 		return l, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // Limits of a search by the end of an ID, which no index supports.
@@ -17,7 +18,7 @@ const (
 func (b *Browser) JobsWithIDSuffix(ctx context.Context, suffix []byte) ([]jobs.View, error) {
 	scan, cancel := context.WithTimeout(ctx, idSuffixTimeout)
 	defer cancel()
-	ids, err := b.Store.Browser.IDsWithSuffix(scan, suffix, jobs.ViewOf(ctx), maxIDSuffixJobs)
+	ids, err := b.Store.Browser.IDsWithSuffix(scan, suffix, rights.ViewOf(ctx), maxIDSuffixJobs)
 	if err != nil && scan.Err() != nil && ctx.Err() == nil {
 		return nil, jobs.Errorf(jobs.CodeUnavailable, "the search by short ID timed out after %v; give the whole ID", idSuffixTimeout)
 	}
@@ -32,7 +33,7 @@ func (b *Browser) NewestJobWithIDSuffix(ctx context.Context, suffix []byte) ([]j
 	scan, cancel := context.WithTimeout(ctx, idSuffixTimeout)
 	defer cancel()
 	for n := 0; ; n++ {
-		ids, err := b.Store.Browser.NthIDWithSuffix(scan, suffix, jobs.ViewOf(ctx), n)
+		ids, err := b.Store.Browser.NthIDWithSuffix(scan, suffix, rights.ViewOf(ctx), n)
 		if err != nil && scan.Err() != nil { // the index of IDs is smaller than the rows, and may still yield an old job
 			found, err := b.JobsWithIDSuffix(ctx, suffix)
 			return found[:min(len(found), 1)], err

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 )
 
@@ -20,7 +21,7 @@ func TestJobsWithIDSuffix_listsOnlyTheCallersJobsNewestFirst(t *testing.T) {
 		idOf := func(first byte) jobs.ID { return jobs.ID(slices.Concat([]byte{first}, make([]byte, 11), suffix)) }
 		submit := func(owner string, id jobs.ID) {
 			f.now = f.now.Add(time.Second)
-			jobstest.Must(f.tasks.Dispatcher.Submit(jobs.WithOwner(t.Context(), owner), []jobs.Order{{ID: id, Owner: owner, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
+			jobstest.Must(f.tasks.Dispatcher.Submit(rights.WithOwner(t.Context(), owner), []jobs.Order{{ID: id, Owner: owner, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
 		}
 		submit("alice", idOf(2))
 		submit("alice", idOf(1))

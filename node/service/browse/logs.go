@@ -16,6 +16,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/lib/ctxtime"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 )
 
@@ -196,7 +197,7 @@ func (b *Browser) awaitLiveLog(ctx context.Context, id jobs.ID, c logCursor) (jo
 			return v, nil, err
 		}
 
-		q := liveQuery{ID: id, Owner: v.Owner, Run: v.Task.Tags.Run, IsOpen: v.Leased, After: c, reader: jobs.OwnerOf(ctx)}
+		q := liveQuery{ID: id, Owner: v.Owner, Run: v.Task.Tags.Run, IsOpen: v.Leased, After: c, reader: rights.OwnerOf(ctx)}
 		// A run's jobs are often short, so start watching such a job while it is still queued.
 		if q.Run != "" {
 			q.IsOpen = !v.Ended()
@@ -241,7 +242,7 @@ func (b *Browser) serveLog(ctx context.Context, arg string) (io.ReadCloser, erro
 	if err := json.Unmarshal([]byte(arg), &q); err != nil || min(q.After.Stdout, q.After.Stderr) < 0 {
 		return nil, jobs.Errorf(jobs.CodeMalformed, "invalid query for a log: %q", jobs.Clip(arg))
 	}
-	q.reader = jobs.OwnerOf(ctx)
+	q.reader = rights.OwnerOf(ctx)
 	attempts, _, err := b.relay.read(q)
 	if err != nil {
 		return nil, err
@@ -392,7 +393,7 @@ func (b *Browser) UploadLog(ctx context.Context, id jobs.ID, up api.LogUpload) (
 	if t := tasks[id]; t.Phase == jobs.Leased && t.Worker == up.Worker {
 		lease = t.Attempt
 	}
-	return b.relay.store(id, jobs.OwnerOf(ctx), lease, &up), nil
+	return b.relay.store(id, rights.OwnerOf(ctx), lease, &up), nil
 }
 
 // Watched returns the tickets whose job is watched. The caller checks the right to use them.

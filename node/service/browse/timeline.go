@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/timeline"
 	"workmanager/web/api"
@@ -46,11 +47,11 @@ type cachedRun struct {
 
 // Timeline lays out the attempts of a run that is visible to the caller.
 func (b *Browser) Timeline(ctx context.Context, q api.TimelineQuery) (api.Timeline, error) {
-	f, visible := jobs.Filter{Owner: q.Owner, Run: q.Run}.For(ctx)
+	f, visible := rights.Restrict(ctx, jobs.Filter{Owner: q.Owner, Run: q.Run})
 	if !visible {
 		return timeline.New(nil).View(q), nil
 	}
-	run := b.timelines.get(timelineKey{f.Owner, f.Run}, jobs.OwnerOf(ctx))
+	run := b.timelines.get(timelineKey{f.Owner, f.Run}, rights.OwnerOf(ctx))
 	select {
 	case run.busy <- struct{}{}:
 		defer func() { <-run.busy }()

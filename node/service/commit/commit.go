@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	peersync "workmanager/sync"
 )
@@ -86,7 +87,7 @@ func (c *Committer) Update(ctx context.Context, ids []jobs.ID, ack jobs.Ack, app
 	facts, hidden := make([]store.Fact, len(ids)), make([]bool, len(ids))
 	for i, id := range ids {
 		facts[i] = store.Fact{ID: id, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
-			if hidden[i] = !jobs.Sees(ctx, j); hidden[i] {
+			if hidden[i] = !rights.Sees(ctx, j); hidden[i] {
 				return j, false
 			}
 			return apply(i, j, at)

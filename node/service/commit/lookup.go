@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	peersync "workmanager/sync"
 )
 
@@ -27,7 +28,7 @@ func (l *peerLookup) find(ctx context.Context, id jobs.ID) (jobs.View, error) {
 		switch {
 		case ctx.Err() != nil:
 			return jobs.View{}, ctx.Err()
-		case err == nil && found && jobs.Sees(ctx, v.Job):
+		case err == nil && found && rights.Sees(ctx, v.Job):
 			v.Durability = jobs.Durability{Reason: ReasonPeerOnly}
 			return v, nil
 		}
@@ -66,7 +67,7 @@ func (c *Committer) RefuseIfBehind(ctx context.Context, ids []jobs.ID, mayMiss f
 		switch {
 		case err != nil:
 			return err
-		case !found, !jobs.Sees(ctx, j):
+		case !found, !rights.Sees(ctx, j):
 			if err := c.MissingError(ctx, id); jobs.CodeOf(err) == jobs.CodeUnavailable { // it names the exact cause
 				return err
 			}

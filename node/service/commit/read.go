@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // Job returns a job from this node or else from the peer. A job that the caller may not see is reported as missing.
@@ -14,7 +15,7 @@ func (c *Committer) Job(ctx context.Context, id jobs.ID) (jobs.View, error) {
 	switch {
 	case err != nil:
 		return jobs.View{}, err
-	case row == nil || !jobs.Sees(ctx, row.Job):
+	case row == nil || !rights.Sees(ctx, row.Job):
 	case isParked:
 		return c.awaitingBlobsView(row.View(c.Now())), nil
 	default:

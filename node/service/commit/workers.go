@@ -5,11 +5,12 @@ import (
 	"sync"
 
 	"workmanager/jobs"
+	"workmanager/jobs/quarantine"
 )
 
 // QuarantineList is the replicated list of quarantined workers. See *verify.Verifier.
 type QuarantineList interface {
-	Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum)
+	Quarantines() ([]quarantine.Record, quarantine.Sum)
 	QuarantineReason(w jobs.Worker) string
 	OrderQuarantine(ctx context.Context, do, worker, by, reason string) error
 }

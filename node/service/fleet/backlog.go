@@ -5,14 +5,15 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // Tasks provides the program jobs that the fleet may run: the jobs of programs registered with "program add".
 type Tasks interface {
-	Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error)
-	Programs(ctx context.Context) (jobs.Programs, error)
+	Backlog(ctx context.Context) ([]registry.ProgramBacklog, error)
+	Programs(ctx context.Context) (registry.Programs, error)
 	// HandlerProblem returns why no worker may run a handler program, or "".
-	HandlerProblem(p *jobs.Program) string
+	HandlerProblem(p *registry.Program) string
 	// Enrolled returns the resources of the workers that request jobs of registered programs, by worker name.
 	Enrolled() map[string]jobs.Needs
 	// SetAsideErrors maps the workers that are set aside to their last errors, which are "" if unknown.
@@ -43,7 +44,7 @@ func (b backlog) Demand(ctx context.Context) (ec2.Demand, error) {
 
 // Unfit returns why no instance is launched for a program job, or "" if the fleet can run the job
 // or is not configured. See ec2.Scheduler.Unfit.
-func (m *Manager) Unfit(handler *jobs.Program, n jobs.Needs) string {
+func (m *Manager) Unfit(handler *registry.Program, n jobs.Needs) string {
 	if m == nil || m.scheduler.Load() == nil {
 		return ""
 	}

@@ -9,10 +9,10 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/ec2/awscloud"
-	"workmanager/jobs"
 	"workmanager/jobs/hash/hashchain"
 	"workmanager/jobs/hash/hashworker"
 	"workmanager/jobs/lib/lazyregexp"
+	"workmanager/jobs/registry"
 )
 
 // Kinds of a fleet.
@@ -27,7 +27,7 @@ const (
 type Config struct {
 	Kind string // none, process or ec2; "" is none
 	// Runs selects what the workers run besides hash jobs. Handlers are not sandboxed, so they must be enabled explicitly.
-	Runs jobs.FleetRuns
+	Runs registry.FleetRuns
 
 	// In the limits below, 0 selects the default, and the constant Nothing sets a limit of zero.
 	MaxWorkers      int // default 10, or the number of CPUs for processes

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 func TestFleet_plan(t *testing.T) {
@@ -25,12 +25,12 @@ func TestFleet_plan(t *testing.T) {
 }
 
 func TestConfig_checksSettingsForHandlers(t *testing.T) {
-	const handlers = jobs.RunsHandlers
+	const handlers = registry.RunsHandlers
 	for _, row := range []struct {
 		cfg  Config
 		want string // "": valid
 	}{
-		{Config{Kind: EC2, Runs: jobs.RunsBoth, Packages: []string{"g++", "python3.11-venv"}, PublicIP: true, Profile: "a_B+=,.@-"}, ""},
+		{Config{Kind: EC2, Runs: registry.RunsBoth, Packages: []string{"g++", "python3.11-venv"}, PublicIP: true, Profile: "a_B+=,.@-"}, ""},
 		{Config{Kind: EC2, Packages: []string{"jq"}}, "--worker-packages needs --fleet ec2 with --fleet-runs handlers or both"},
 		{Config{Kind: EC2, PublicIP: true}, "--worker-public-ip needs"},
 		{Config{Kind: Process, Runs: handlers, Profile: "photos"}, "--worker-profile needs"},

@@ -11,6 +11,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/web/api"
 )
 
@@ -29,15 +30,15 @@ func (b *oneJob) Order(_ context.Context, o ec2.Orders) error { b.orders = o; re
 type brokenHandler struct{ oneJob }
 
 func (*brokenHandler) Demand(context.Context) (ec2.Demand, error) {
-	p := jobs.Program{Name: "app", Version: "1", Serves: []string{"k"}, As: "web"}
-	k := jobs.ProgramBacklog{Kind: "k", Handler: &p, Run: time.Second, Queued: []jobs.QueuedJobs{{Count: 1}}}
-	return ec2.Demand{Programs: []jobs.ProgramBacklog{k}, Handlers: jobs.Programs{p}}, nil
+	p := registry.Program{Name: "app", Version: "1", Serves: []string{"k"}, As: "web"}
+	k := registry.ProgramBacklog{Kind: "k", Handler: &p, Run: time.Second, Queued: []registry.QueuedJobs{{Count: 1}}}
+	return ec2.Demand{Programs: []registry.ProgramBacklog{k}, Handlers: registry.Programs{p}}, nil
 }
 
 func TestFleet_onlyItsOwnRouteHasTheStderrOfAFailedVersion(t *testing.T) {
 	now := func() time.Time { return time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC) }
 	cfg := ec2test.Config()
-	cfg.Runs, cfg.Shapes = jobs.RunsHandlers, shapesOf(cfg.Types)
+	cfg.Runs, cfg.Shapes = registry.RunsHandlers, shapesOf(cfg.Types)
 	s := ec2.New(cfg, ec2.Deps{Cloud: ec2test.New(ec2test.Options{Now: now}).Cloud("1"), Backlog: &brokenHandler{}})
 	m := Manager{Deps: Deps{Backlog: &oneJob{}, Now: now}}
 	m.scheduler.Store(s)

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/web/api"
 )
 
@@ -51,7 +52,7 @@ func (m *Manager) checkRunnable(ctx context.Context, registration jobs.ID) error
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(all, func(p jobs.Program) bool { return p.ID == registration })
+	i := slices.IndexFunc(all, func(p registry.Program) bool { return p.ID == registration })
 	if i < 0 {
 		return jobs.Errorf(jobs.CodeNotFound, "the registration %s has been removed, or has not reached this node", registration)
 	}

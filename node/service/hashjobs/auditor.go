@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/lib/ctxtime"
+	"workmanager/jobs/quarantine"
 	"workmanager/node/service/verify"
 	"workmanager/web/api"
 )
@@ -21,8 +22,8 @@ const (
 
 // sweptQuery has the checksum of the caller's quarantines, and the head of its feed after its sweep.
 type sweptQuery struct {
-	Sum  jobs.QuarantineSum `json:"sum"`
-	Head jobs.LSeq          `json:"head"`
+	Sum  quarantine.Sum `json:"sum"`
+	Head jobs.LSeq      `json:"head"`
 }
 
 // auditor runs the verifier, and agrees on quarantines with the peer.
@@ -46,11 +47,11 @@ func (a *auditor) Verify(ctx context.Context) error {
 }
 
 // Quarantines returns the quarantine records and their checksum.
-func (a *auditor) Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum) {
+func (a *auditor) Quarantines() ([]quarantine.Record, quarantine.Sum) {
 	return a.verifier.Quarantines()
 }
 
-func (a *auditor) TakeQuarantines(ctx context.Context, rows []jobs.Quarantine) error {
+func (a *auditor) TakeQuarantines(ctx context.Context, rows []quarantine.Record) error {
 	return a.verifier.TakeQuarantines(ctx, rows)
 }
 
@@ -82,7 +83,7 @@ func (a *auditor) confirmSweep(ctx context.Context) error {
 	return a.verifier.EndSweep(ctx, sum)
 }
 
-func (a *auditor) hasPeerSwept(ctx context.Context, sum jobs.QuarantineSum) bool {
+func (a *auditor) hasPeerSwept(ctx context.Context, sum quarantine.Sum) bool {
 	head, err := queryPeer[jobs.LSeq](ctx, a.pair, sweptTopic, sweptQuery{sum, a.store.JobTable.Head()})
 	return err == nil && a.awaitWholeFeed(ctx, head)
 }

@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/quarantine"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -48,8 +49,8 @@ func TestQuarantine_survivesARestart(t *testing.T) {
 		t.Fatalf("quarantined after a restart: %v, want the liar", got)
 	}
 	q := a.verifier.Status().Quarantined[0]
-	if q.ID != l.ID.String() || q.Done != l.Iterations || q.Said != jobs.PrintOf(jobstest.ValueAt(l.V1, l.Iterations, false)).String() ||
-		q.Right != jobs.PrintOf(jobstest.ValueAt(l.V1, l.Iterations, true)).String() || q.Node != "a" || q.By != "" || q.State != api.StateQuarantined || q.Inside || time.Since(q.At) > time.Minute {
+	if q.ID != l.ID.String() || q.Done != l.Iterations || q.Said != quarantine.PrintOf(jobstest.ValueAt(l.V1, l.Iterations, false)).String() ||
+		q.Right != quarantine.PrintOf(jobstest.ValueAt(l.V1, l.Iterations, true)).String() || q.Node != "a" || q.By != "" || q.State != api.StateQuarantined || q.Inside || time.Since(q.At) > time.Minute {
 		t.Errorf("shown as %+v", q)
 	}
 	jobstest.Enqueue(t, a.Queue, 2, 0)
@@ -95,7 +96,7 @@ func TestQuarantine_survivesARestart(t *testing.T) {
 // on the worker's progress.
 func TestQuarantine_duringACommitRecomputesTheValue(t *testing.T) {
 	quarantined := func(a *verifiedQueue) {
-		a.verifier.Merge(jobs.Quarantine{Subject: jobs.Subject{Worker: "liar"}, Turn: 1, Barred: true, Since: time.Now(), Node: "b", Reason: "test"})
+		a.verifier.Merge(quarantine.Record{Subject: quarantine.Subject{Worker: "liar"}, Turn: 1, Barred: true, Since: time.Now(), Node: "b", Reason: "test"})
 	}
 	half := func(a *verifiedQueue) jobs.Lease { // the liar computes half of a job, and another worker continues
 		l := a.reportWrong("liar", jobs.ReportHandBack, 500)

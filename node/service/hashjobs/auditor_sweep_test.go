@@ -8,6 +8,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/quarantine"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -41,7 +42,7 @@ func (c sweptChain) row() jobs.Job {
 // do applies the events, which are separated by spaces.
 func (c sweptChain) do(events string) {
 	ctx, ids := c.t.Context(), []jobs.ID{c.lease.ID}
-	row := jobs.Quarantine{Subject: jobs.Subject{Worker: "author"}, Turn: 1, Barred: true, Since: time.Now().Add(time.Second)}
+	row := quarantine.Record{Subject: quarantine.Subject{Worker: "author"}, Turn: 1, Barred: true, Since: time.Now().Add(time.Second)}
 	peer := func() queueWithPeer { return queueWithPeer{Queue: c.Queue, t: c.t} }
 	for event := range strings.FieldsSeq(events) {
 		var err error
@@ -52,9 +53,9 @@ func (c sweptChain) do(events string) {
 			err = c.verifier.OrderQuarantine(ctx, api.QuarantineAdd, "other", "", "")
 		case "learnLifted":
 			row.Turn, row.Barred = 2, false
-			err = c.TakeQuarantines(ctx, []jobs.Quarantine{row})
+			err = c.TakeQuarantines(ctx, []quarantine.Record{row})
 		case "commitOnly":
-			err = c.store.Replica.Distrust(ctx, store.Distrust{Quarantines: []jobs.Quarantine{row}})
+			err = c.store.Replica.Distrust(ctx, store.Distrust{Quarantines: []quarantine.Record{row}})
 		case "as0.9.0":
 			err = c.store.Replica.SetSweepStage(ctx, store.SweepNone)
 		case "confirm":

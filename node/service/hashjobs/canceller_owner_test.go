@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // A client cannot cancel, erase, retry or detect the job of another client.
 func TestUpdate_hidesJobsOfOtherClients(t *testing.T) {
 	r := newQueueWithJob(t)
 	r.fail()
-	before, other := r.job(), jobs.WithView(t.Context(), "other")
+	before, other := r.job(), rights.WithView(t.Context(), "other")
 	for name, change := range map[string]func() ([]jobs.Outcome, error){
 		"cancel": func() ([]jobs.Outcome, error) { return r.Cancel(other, []jobs.ID{r.id}, false, jobs.AckDefault) },
 		"purge":  func() ([]jobs.Outcome, error) { return r.Cancel(other, []jobs.ID{r.id}, true, jobs.AckDefault) },

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 )
 
@@ -38,7 +39,7 @@ func (c *canceller) Retry(ctx context.Context, ids []jobs.ID, ack jobs.Ack) ([]j
 func (c *canceller) fetchInputs(ctx context.Context, id jobs.ID) error {
 	j, found, err := c.store.JobTable.Job(ctx, id)
 	// A hash job has no files, and another client's job is not retried.
-	if err != nil || !found || j.Kind == "" || !jobs.Sees(ctx, j) {
+	if err != nil || !found || j.Kind == "" || !rights.Sees(ctx, j) {
 		return err
 	}
 	err = c.pair.FetchInputs(ctx, id)

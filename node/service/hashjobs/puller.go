@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/lib/ctxtime"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/commit"
 	"workmanager/node/service/pull"
@@ -167,7 +168,7 @@ func (p *puller) Pull(ctx context.Context, top int) ([]jobs.Result, error) {
 	if referred != nil {
 		return referred.Results, nil
 	}
-	return p.store.ResultQueue.Newest(ctx, jobs.ViewOf(ctx), top)
+	return p.store.ResultQueue.Newest(ctx, rights.ViewOf(ctx), top)
 }
 
 // holdsPoll is how often AwaitHolds checks the reservations.

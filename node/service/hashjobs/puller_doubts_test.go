@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/quarantine"
 	"workmanager/web/api"
 )
 
@@ -104,9 +105,9 @@ func TestConsume_holdEndsAnHourAfterTheQuarantine(t *testing.T) {
 		a := newVerifiedQueue(t, 0)
 		a.completeBy("liar", 2)
 		a.completeBy("good", 1)
-		atPeer := jobs.Quarantine{Subject: jobs.Subject{Worker: "liar"}, Turn: 1, Barred: true, Since: time.Now(), Node: "b"}
+		atPeer := quarantine.Record{Subject: quarantine.Subject{Worker: "liar"}, Turn: 1, Barred: true, Since: time.Now(), Node: "b"}
 		time.Sleep(59 * time.Minute)
-		jobstest.Check(t, a.TakeQuarantines(t.Context(), []jobs.Quarantine{atPeer}))
+		jobstest.Check(t, a.TakeQuarantines(t.Context(), []quarantine.Record{atPeer}))
 		a.wantConsumed("", 1)
 		time.Sleep(time.Minute)
 		a.wantConsumed("", 2)

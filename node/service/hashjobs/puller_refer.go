@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/jobs/lib/ctxtime"
+	"workmanager/jobs/rights"
 	"workmanager/node/service/commit"
 	"workmanager/node/service/pull"
 	peersync "workmanager/sync"
@@ -57,7 +57,7 @@ func (p *puller) servePull(ctx context.Context, query pullQuery) (pull.Referral,
 
 	top := max(query.Top, 0)
 	if !query.Consume {
-		results, err := p.store.ResultQueue.Newest(ctx, jobs.ViewOf(ctx), top)
+		results, err := p.store.ResultQueue.Newest(ctx, rights.ViewOf(ctx), top)
 		return pull.Referral{Results: results}, err
 	}
 

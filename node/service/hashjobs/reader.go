@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/node/service/commit"
 )
 
@@ -134,9 +135,9 @@ func (r *reader) views(page []jobs.Row) []jobs.View {
 // Jobs returns a page of the jobs that the caller may see. The page's Apart field says why jobs of the peer may be
 // missing.
 func (r *reader) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, error) {
-	query.Owner = jobs.ViewOf(ctx)
+	query.Owner = rights.ViewOf(ctx)
 	if query.Filter != nil {
-		f, visible := query.Filter.For(ctx)
+		f, visible := rights.Restrict(ctx, *query.Filter)
 		if query.Filter = &f; !visible {
 			return jobs.List{}, nil
 		}
@@ -165,7 +166,7 @@ func (r *reader) Jobs(ctx context.Context, query jobs.ListQuery) (jobs.List, err
 
 // Results returns the results after a cursor. See server.Reader.
 func (r *reader) Results(ctx context.Context, query jobs.ResultsQuery) (page jobs.Results, err error) {
-	query.Owner = jobs.ViewOf(ctx)
+	query.Owner = rights.ViewOf(ctx)
 	err = r.pollResults(ctx, query, func() (bool, error) {
 		query.PeerBoot = r.peerBoot()
 		page, err = r.store.ResultQueue.Results(ctx, query)
@@ -177,7 +178,7 @@ func (r *reader) Results(ctx context.Context, query jobs.ResultsQuery) (page job
 
 // Ended returns the program jobs that have ended after a cursor. See server.Reader.
 func (r *reader) Ended(ctx context.Context, query jobs.ResultsQuery) (jobs.EndedPage, error) {
-	query.Owner = jobs.ViewOf(ctx)
+	query.Owner = rights.ViewOf(ctx)
 	var rows []jobs.Row
 	var page jobs.EndedPage
 	err := r.pollResults(ctx, query, func() (found bool, err error) {

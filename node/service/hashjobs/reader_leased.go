@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	peersync "workmanager/sync"
 )
 
@@ -97,7 +98,7 @@ func (r *reader) listLeased(ctx context.Context, query jobs.ListQuery) (jobs.Lis
 
 	all := slices.Concat(ours.Jobs, theirs.Jobs)
 	all = slices.DeleteFunc(all, func(v jobs.View) bool {
-		return !v.Leased || !jobs.Sees(ctx, v.Job) || !query.Filter.MatchesRow(&v.Job) || more && compareID(v.ID, until) > 0
+		return !v.Leased || !rights.Sees(ctx, v.Job) || !query.Filter.MatchesRow(&v.Job) || more && compareID(v.ID, until) > 0
 	})
 	slices.SortStableFunc(all, func(a, b jobs.View) int { return compareID(a.ID, b.ID) })
 	// A job that has just moved between the nodes may be listed by both.

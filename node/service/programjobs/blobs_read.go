@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/blobstore"
+	"workmanager/jobs/rights"
 )
 
 // presence is whether a job in some state has an input or an output.
@@ -66,7 +67,7 @@ func (b *Blobs) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
 // describe selects the blob from a job's view, and reports whether a job in that state has one. CodeNotCompleted from
 // openLocal means that the blob is not here.
 func (b *Blobs) openBlob(ctx context.Context, id jobs.ID, openLocal func(context.Context, jobs.Job) (jobs.File, error), describe func(*jobs.View) (jobs.File, presence)) (jobs.File, error) {
-	if j, found, err := b.blobs.Job(ctx, id); err == nil && found && jobs.Sees(ctx, j) { // this fast path avoids building a view, which is slower and may query the peer
+	if j, found, err := b.blobs.Job(ctx, id); err == nil && found && rights.Sees(ctx, j) { // this fast path avoids building a view, which is slower and may query the peer
 		if f, err := openLocal(ctx, j); jobs.CodeOf(err) != jobs.CodeNotCompleted {
 			return f, err
 		}
@@ -84,7 +85,7 @@ func (b *Blobs) openBlob(ctx context.Context, id jobs.ID, openLocal func(context
 	theirs, found, err := b.pair.Find(ctx, id)
 	if err == nil {
 		atPeer := absent
-		if found && theirs.Task != nil && jobs.Sees(ctx, theirs.Job) {
+		if found && theirs.Task != nil && rights.Sees(ctx, theirs.Job) {
 			f, atPeer = describe(&theirs)
 		}
 		err = fs.ErrNotExist
@@ -117,12 +118,12 @@ func (b *Blobs) openBlob(ctx context.Context, id jobs.ID, openLocal func(context
 }
 
 // DropOutputs deletes the outputs of completed jobs. If there is a single ID, or the caller is a client that may see only
-// its own jobs (see jobs.ViewOf), it first checks that each job exists and is visible to the caller.
+// its own jobs (see rights.ViewOf), it first checks that each job exists and is visible to the caller.
 //
 // A node that is behind deletes the outputs that it has, which may be what frees its disk. It then returns an error if
 // the peer may have the output of another of the jobs.
 func (b *Blobs) DropOutputs(ctx context.Context, ids []jobs.ID) (int, error) {
-	if jobs.ViewOf(ctx) != "" || len(ids) == 1 {
+	if rights.ViewOf(ctx) != "" || len(ids) == 1 {
 		for _, id := range ids {
 			if _, err := b.commit.Job(ctx, id); err != nil { // missing, or another client's
 				return 0, err

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/blobstore"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 )
 
@@ -50,13 +51,13 @@ func asUpload(u *store.Upload, err error) (jobs.Upload, error) {
 
 // Keep retains an upload for the sender's later jobs. See server.Tasks.
 func (b *Blobs) Keep(ctx context.Context, u jobs.Upload) error {
-	return b.blobs.KeepUpload(ctx, jobs.OwnerOf(ctx), u.(*store.Upload))
+	return b.blobs.KeepUpload(ctx, rights.OwnerOf(ctx), u.(*store.Upload))
 }
 
 // Hold returns a blob for the caller's job to refer to. A blob uploaded to the peer is copied
 // first, and so is durable here before the job is. See server.Tasks.
 func (b *Blobs) Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error) {
-	u, localErr := b.blobs.HoldContent(ctx, jobs.OwnerOf(ctx), sum)
+	u, localErr := b.blobs.HoldContent(ctx, rights.OwnerOf(ctx), sum)
 	if localErr == nil {
 		return u, nil
 	}
@@ -92,7 +93,7 @@ func (b *Blobs) openUpload(ctx context.Context, hash string) (io.ReadCloser, err
 	if err != nil {
 		return nil, err
 	}
-	u, err := b.blobs.HoldContent(ctx, jobs.OwnerOf(ctx), sum)
+	u, err := b.blobs.HoldContent(ctx, rights.OwnerOf(ctx), sum)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store"
 	"workmanager/node/service/commit"
 	peersync "workmanager/sync"
@@ -17,7 +18,7 @@ type Catalog struct {
 	registry  *store.Registry
 	pair      *peersync.Engine
 	roster    *commit.Workers // tracks the quarantined and draining workers
-	fleetRuns jobs.FleetRuns
+	fleetRuns registry.FleetRuns
 	hasClient func(name string) bool
 }
 
@@ -33,7 +34,7 @@ func newCatalog(cfg *Config) *Catalog {
 
 // Programs returns the registered programs, which are the only commands that enrolled workers run. A job
 // selects a program by its kind, NAME or NAME@VERSION.
-func (c *Catalog) Programs(ctx context.Context) (jobs.Programs, error) {
+func (c *Catalog) Programs(ctx context.Context) (registry.Programs, error) {
 	return c.registry.Programs(ctx)
 }
 
@@ -82,7 +83,7 @@ func (c *Catalog) allowsStored(ctx context.Context, o *jobs.Order) error {
 }
 
 // resolveAction combines a registered program with a job's encoded action (arguments and files).
-func resolveAction(p *jobs.Program, action []byte) ([]byte, error) {
+func resolveAction(p *registry.Program, action []byte) ([]byte, error) {
 	a, err := jobs.DecodeAction(action)
 	if err == nil {
 		a, err = p.Run(a)

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 )
 
 // This file decides which enrolled workers run which registered programs. Handler programs are not
@@ -24,16 +26,16 @@ const (
 
 func roleOf(ctx context.Context) role {
 	switch {
-	case jobs.IsFleetWorker(ctx):
+	case rights.IsFleetWorker(ctx):
 		return roleFleet
-	case jobs.Enrolled(ctx):
+	case rights.Enrolled(ctx):
 		return roleEnrolled
 	}
 	return roleUser
 }
 
 // programFor returns the program with which the enrolled workers of a filter may run jobs of a kind, or nil.
-func (c *Catalog) programFor(all jobs.Programs, in jobFilter, kind string) *jobs.Program {
+func (c *Catalog) programFor(all registry.Programs, in jobFilter, kind string) *registry.Program {
 	if in.isForHandlers() {
 		if p := all.Serving(kind); p != nil && p.As == in.owner && c.fleetRuns.Handlers() {
 			return p
@@ -47,13 +49,13 @@ func (c *Catalog) programFor(all jobs.Programs, in jobFilter, kind string) *jobs
 }
 
 // programOfJob returns the sandboxed or handler program with which the enrolled worker of ctx may run a job, or nil.
-func (c *Catalog) programOfJob(ctx context.Context, all jobs.Programs, j *jobs.Job) *jobs.Program {
+func (c *Catalog) programOfJob(ctx context.Context, all registry.Programs, j *jobs.Job) *registry.Program {
 	sandboxed := c.programFor(all, jobFilter{role: roleOf(ctx)}, j.Kind)
 	return cmp.Or(sandboxed, c.programFor(all, jobFilter{role: roleOf(ctx), owner: j.Owner}, j.Kind))
 }
 
 // HandlerProblem returns why the fleet cannot run a handler program and what to do, or "".
-func (c *Catalog) HandlerProblem(p *jobs.Program) string {
+func (c *Catalog) HandlerProblem(p *registry.Program) string {
 	switch {
 	case !c.fleetRuns.Handlers():
 		return "the fleet runs no handlers, which are not sandboxed: start the nodes with --fleet-runs handlers, or with --fleet-runs both to keep running sandboxed programs"
@@ -64,15 +66,15 @@ func (c *Catalog) HandlerProblem(p *jobs.Program) string {
 }
 
 // HandlerPrograms returns the versions that the fleet's worker of ctx must run. See server.Registry.
-func (c *Catalog) HandlerPrograms(ctx context.Context) (jobs.Programs, error) {
+func (c *Catalog) HandlerPrograms(ctx context.Context) (registry.Programs, error) {
 	if err := c.pair.Behind(); err != nil { // the peer may have removed a version
 		return nil, err
 	}
 	all, err := c.Programs(ctx)
-	if err != nil || c.roster.IsQuarantined(jobs.WorkerOf(ctx)) {
+	if err != nil || c.roster.IsQuarantined(rights.WorkerOf(ctx)) {
 		return nil, err
 	}
-	return slices.DeleteFunc(all.Handlers(), func(p jobs.Program) bool { return c.HandlerProblem(&p) != "" }), nil
+	return slices.DeleteFunc(all.Handlers(), func(p registry.Program) bool { return c.HandlerProblem(&p) != "" }), nil
 }
 
 // IsRemoved reports whether a registration was removed. See server.Registry. One that has failed for lack of its files

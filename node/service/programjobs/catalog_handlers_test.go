@@ -9,11 +9,13 @@ import (
 	"workmanager/ec2"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 )
 
 // startFleet returns a node whose client "web" has a token.
-func startFleet(t *testing.T, runs jobs.FleetRuns) *fixture {
+func startFleet(t *testing.T, runs registry.FleetRuns) *fixture {
 	f := start(t)
 	f.close()
 	f.runs = runs
@@ -24,7 +26,7 @@ func startFleet(t *testing.T, runs jobs.FleetRuns) *fixture {
 // replicate stores a registration without the checks of AddProgram, as if it came from the peer.
 func (f *fixture) replicate(id byte, name, version, client string, serves ...string) {
 	f.t.Helper()
-	p := jobs.Program{ID: jobs.ID{0xff, id}, Name: name, Version: version, Command: []string{"cat"}, Serves: serves, As: client}
+	p := registry.Program{ID: jobs.ID{0xff, id}, Name: name, Version: version, Command: []string{"cat"}, Serves: serves, As: client}
 	p.Needs.Timeout = time.Minute
 	o, err := p.Order(nil)
 	jobstest.Check(f.t, err)
@@ -35,7 +37,7 @@ func (f *fixture) replicate(id byte, name, version, client string, serves ...str
 
 // handlersOf returns the context of a fleet worker that leases for a client's handlers.
 func (f *fixture) handlersOf(client, worker string) context.Context {
-	return jobs.WithView(jobs.WithFleetWorker(f.t.Context(), worker), client)
+	return rights.WithView(rights.WithFleetWorker(f.t.Context(), worker), client)
 }
 
 func (f *fixture) leaseServed(client, worker string, wait time.Duration) []jobs.TaskLease {
@@ -47,7 +49,7 @@ func (f *fixture) leaseServed(client, worker string, wait time.Duration) []jobs.
 }
 
 func TestHandlers_modeHoldsForAReplicatedProgram(t *testing.T) {
-	f := startFleet(t, jobs.RunsPrograms)
+	f := startFleet(t, registry.RunsPrograms)
 	f.replicate(1, "app", "1", "web", "k")
 	j := f.submit(1, "web", "k")
 	f.want("leases", len(f.leaseServed("web", "i-1", 0)), 0)
@@ -58,7 +60,7 @@ func TestHandlers_modeHoldsForAReplicatedProgram(t *testing.T) {
 }
 
 func TestHandlers_pausesLimitsDrainsAndQuarantinesApply(t *testing.T) {
-	f, ctx := startFleet(t, jobs.RunsHandlers), t.Context()
+	f, ctx := startFleet(t, registry.RunsHandlers), t.Context()
 	f.replicate(1, "app", "1", "web", "j", "k")
 	for id := range byte(3) {
 		f.submit(id+1, "web", "k")
@@ -91,7 +93,7 @@ func TestHandlers_pausesLimitsDrainsAndQuarantinesApply(t *testing.T) {
 
 // A worker's old processes keep asking until the new version is ready, which may be never.
 func TestHandlers_oldVersionGetsNoJobsOfAnotherClient(t *testing.T) {
-	f := startFleet(t, jobs.RunsBoth)
+	f := startFleet(t, registry.RunsBoth)
 	f.replicate(1, "app", "1", "web", "k")
 	f.replicate(2, "app", "2", "other", "k")
 	f.submit(1, "other", "k")
@@ -110,7 +112,7 @@ func TestHandlers_oldVersionGetsNoJobsOfAnotherClient(t *testing.T) {
 
 // Guarantee: partitions.
 func TestHandlers_laterRegistrationOfAKindWins(t *testing.T) {
-	f := startFleet(t, jobs.RunsBoth)
+	f := startFleet(t, registry.RunsBoth)
 	for i, step := range []struct {
 		name, version string
 		serves        []string
@@ -130,7 +132,7 @@ func TestHandlers_laterRegistrationOfAKindWins(t *testing.T) {
 		all, err := f.Programs(t.Context())
 		jobstest.Check(t, err)
 		var got []string
-		for _, p := range []*jobs.Program{all.Find("k"), all.Serving("k")} {
+		for _, p := range []*registry.Program{all.Find("k"), all.Serving("k")} {
 			if p != nil {
 				got = append(got, p.Kind())
 			}
@@ -142,7 +144,7 @@ func TestHandlers_laterRegistrationOfAKindWins(t *testing.T) {
 }
 
 func TestHandlers_registrationThatLacksItsFilesIsNotRemoved(t *testing.T) {
-	f, ctx := startFleet(t, jobs.RunsHandlers), t.Context()
+	f, ctx := startFleet(t, registry.RunsHandlers), t.Context()
 	f.replicate(1, "app", "1", "web", "k")
 	f.replicate(2, "app", "2", "web", "k")
 	removed, incomplete := jobs.ID{0xff, 1}, jobs.ID{0xff, 2}

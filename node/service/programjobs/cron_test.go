@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs/cron"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store"
 )
 
@@ -278,7 +279,7 @@ func TestCron_refusedSlotIsShownAndRetried(t *testing.T) {
 	spec := hourly
 	spec.Kind = "k@2"
 	f.setSchedule(spec)
-	_, _, err := f.AddProgram(t.Context(), jobs.Program{ID: jobs.ID{1}, Name: "k", Version: "1", Command: []string{"true"}}, nil)
+	_, _, err := f.AddProgram(t.Context(), registry.Program{ID: jobs.ID{1}, Name: "k", Version: "1", Command: []string{"true"}}, nil)
 	jobstest.Check(t, err)
 	_, _, err = f.Cron.Set(t.Context(), "web", "other", spec)
 	f.want("a new schedule of an unregistered version", code(err), jobs.CodeInvalid)

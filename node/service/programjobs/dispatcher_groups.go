@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 )
 
@@ -42,7 +43,7 @@ func groupOf(j *store.ReadyJob) groupKey { return groupKey{j.Owner, j.Task.Group
 
 // dispute records an attempt that is ready at this node, but that the peer has refused as not ready.
 type dispute struct {
-	attempt     jobs.Claim
+	attempt     replica.Claim
 	kind        string
 	refusals    int
 	unexplained int // refusals without a reason, since the last with one
@@ -149,8 +150,8 @@ func (r *round) needsAgreement(j *store.ReadyJob) bool {
 	return j.Task.Group.IsOrdered() && r.dispatcher.pair.Paired()
 }
 
-func orderQueryOf(j *store.ReadyJob) jobs.OrderQuestion {
-	return jobs.OrderQuestion{ID: j.ID, Attempt: j.Task.Attempt + 1, Owner: j.Owner, Group: j.Task.Group}
+func orderQueryOf(j *store.ReadyJob) replica.OrderQuestion {
+	return replica.OrderQuestion{ID: j.ID, Attempt: j.Task.Attempt + 1, Owner: j.Owner, Group: j.Task.Group}
 }
 
 // hasEarlierJobInTransit reports whether an earlier job of j's group is still arriving from a live peer. Relying on
@@ -164,7 +165,7 @@ func (d *Dispatcher) hasEarlierJobInTransit(j *store.ReadyJob) bool {
 // those that it refuses. It claims the others at this node, except jobs of limited kinds, which permitGrants claims.
 func (r *round) confirmOrderWithPeer(ctx context.Context) {
 	d := r.dispatcher
-	var questions []jobs.OrderQuestion
+	var questions []replica.OrderQuestion
 	var indexes []int
 	for i, g := range r.grants {
 		if r.needsAgreement(g.Job) {
@@ -189,9 +190,9 @@ func (r *round) confirmOrderWithPeer(ctx context.Context) {
 		}
 
 		if v == taken {
-			d.Claim([]jobs.Claim{claimOf(j)}) // the next round must skip the job
+			d.Claim([]replica.Claim{claimOf(j)}) // the next round must skip the job
 			r.drop(i)
-		} else if r.limits.Of(j.Kind) == nil && !d.Claim([]jobs.Claim{claimOf(j)})[0] {
+		} else if r.limits.Of(j.Kind) == nil && !d.Claim([]replica.Claim{claimOf(j)})[0] {
 			r.drop(i)
 		}
 		d.disputes.end(groupOf(j))

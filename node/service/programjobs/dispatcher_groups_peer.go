@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	peersync "workmanager/sync"
 )
 
@@ -29,7 +30,7 @@ func (d *Dispatcher) isPeerAnswerRequired() bool {
 }
 
 // queryPeerOrder queries the peer on whether jobs may start, and returns a verdict for each.
-func (d *Dispatcher) queryPeerOrder(ctx context.Context, questions []jobs.OrderQuestion) []verdict {
+func (d *Dispatcher) queryPeerOrder(ctx context.Context, questions []replica.OrderQuestion) []verdict {
 	verdicts := make([]verdict, len(questions))
 	answers, err := d.fetchAnswers(ctx, questions)
 	if errors.Is(err, peersync.ErrNoPeer) && d.isPeerAnswerRequired() {
@@ -41,20 +42,20 @@ func (d *Dispatcher) queryPeerOrder(ctx context.Context, questions []jobs.OrderQ
 	return verdicts
 }
 
-func (d *Dispatcher) fetchAnswers(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.OrderAnswer, error) {
+func (d *Dispatcher) fetchAnswers(ctx context.Context, questions []replica.OrderQuestion) ([]replica.OrderAnswer, error) {
 	if !d.pair.IsFeedArriving() || !d.pair.Connected() { // a call to a peer that hangs would delay the failover
 		return nil, peersync.ErrNoPeer
 	}
 	return d.pair.AskOrder(ctx, questions)
 }
 
-func (d *Dispatcher) classifyAnswer(ctx context.Context, a *jobs.OrderAnswer) verdict {
+func (d *Dispatcher) classifyAnswer(ctx context.Context, a *replica.OrderAnswer) verdict {
 	switch {
-	case a.Admission == jobs.AlreadyTaken:
+	case a.Admission == replica.AlreadyTaken:
 		return taken
-	case a.Admission != jobs.OutOfOrder:
+	case a.Admission != replica.OutOfOrder:
 		return agreed
-	case slices.ContainsFunc(a.Earlier, func(e jobs.EarlierJob) bool { return d.justifiesRefusal(ctx, e) }):
+	case slices.ContainsFunc(a.Earlier, func(e replica.EarlierJob) bool { return d.justifiesRefusal(ctx, e) }):
 		return refusedWithReason
 	}
 	return refused
@@ -62,7 +63,7 @@ func (d *Dispatcher) classifyAnswer(ctx context.Context, a *jobs.OrderAnswer) ve
 
 // justifiesRefusal reports whether an earlier job named by the peer justifies its refusal: the job has not ended here, and is
 // leased at the peer or has not arrived here.
-func (d *Dispatcher) justifiesRefusal(ctx context.Context, e jobs.EarlierJob) bool {
+func (d *Dispatcher) justifiesRefusal(ctx context.Context, e replica.EarlierJob) bool {
 	row, isParked, err := d.replica.RowOrParked(ctx, e.ID)
 	if err != nil || row == nil {
 		return true
@@ -74,18 +75,18 @@ func (d *Dispatcher) justifiesRefusal(ctx context.Context, e jobs.EarlierJob) bo
 }
 
 // ConfirmOrder implements sync.OrderConfirmer.
-func (d *Dispatcher) ConfirmOrder(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.OrderAnswer, error) {
+func (d *Dispatcher) ConfirmOrder(ctx context.Context, questions []replica.OrderQuestion) ([]replica.OrderAnswer, error) {
 	admissions, err := d.admitInOrder(ctx, questions)
 	if err != nil {
 		return nil, err
 	}
-	answers := make([]jobs.OrderAnswer, len(questions))
+	answers := make([]replica.OrderAnswer, len(questions))
 	for i, admission := range admissions {
 		answers[i].Admission = admission
-		if admission == jobs.Admitted {
+		if admission == replica.Admitted {
 			d.peerStarts.record(&questions[i])
 		}
-		if admission != jobs.OutOfOrder {
+		if admission != replica.OutOfOrder {
 			continue
 		}
 		answers[i].Earlier, err = d.taskTable.EarlierJobs(ctx, &questions[i])
@@ -97,8 +98,8 @@ func (d *Dispatcher) ConfirmOrder(ctx context.Context, questions []jobs.OrderQue
 }
 
 // admitInOrder is ConfirmOrder without the reasons.
-func (d *Dispatcher) admitInOrder(ctx context.Context, questions []jobs.OrderQuestion) ([]jobs.Admission, error) {
-	answers := make([]jobs.Admission, len(questions))
+func (d *Dispatcher) admitInOrder(ctx context.Context, questions []replica.OrderQuestion) ([]replica.Admission, error) {
+	answers := make([]replica.Admission, len(questions))
 	if !d.isApplyingPeerChanges() {
 		return answers, nil
 	}
@@ -112,12 +113,12 @@ func (d *Dispatcher) admitInOrder(ctx context.Context, questions []jobs.OrderQue
 	}
 	isArbiter := d.pair.IsArbiter()
 	for i, q := range questions {
-		attempt := jobs.Claim{ID: q.ID, Attempt: q.Attempt}
+		attempt := replica.Claim{ID: q.ID, Attempt: q.Attempt}
 		switch {
-		case isArbiter && d.isClaimed(jobs.Claim{ID: q.ID, Attempt: q.Attempt, Holder: orderedHolder}):
-			answers[i] = jobs.AlreadyTaken
+		case isArbiter && d.isClaimed(replica.Claim{ID: q.ID, Attempt: q.Attempt, Holder: orderedHolder}):
+			answers[i] = replica.AlreadyTaken
 		case !isReady[attempt]:
-			answers[i] = jobs.OutOfOrder
+			answers[i] = replica.OutOfOrder
 		}
 	}
 	return answers, nil

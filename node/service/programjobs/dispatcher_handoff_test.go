@@ -13,6 +13,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/replica"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/programjobs"
 	"workmanager/node/service/programjobs/programjobstest"
@@ -70,7 +72,7 @@ func TestHandOff_waitingWorkerGetsWhatALaterRequestWould(t *testing.T) {
 		"a fair kind":          {before: limit(jobs.KindLimit{Kind: "k", Fair: true}), want: round},
 		"quarantined":          {before: func(f *fixture) { jobstest.Check(t, f.OrderQuarantine(f.t.Context(), "add", "w", "ops", "")) }},
 		"set aside":            {before: func(f *fixture) { f.setAside("w", "other") }},
-		"claimed by the peer":  {before: func(f *fixture) { f.Claim([]jobs.Claim{{ID: jobs.ID{1}, Attempt: 1}}) }},
+		"claimed by the peer":  {before: func(f *fixture) { f.Claim([]replica.Claim{{ID: jobs.ID{1}, Attempt: 1}}) }},
 		"paused": {before: func(f *fixture) {
 			_, err := f.SetPause(f.t.Context(), jobs.Pause{ID: jobs.ID{9}, Kind: "k"}, true)
 			jobstest.Check(t, err)
@@ -92,7 +94,7 @@ func TestHandOff_waitingWorkerGetsWhatALaterRequestWould(t *testing.T) {
 					if c.before != nil {
 						c.before(f)
 					}
-					ctx := jobs.WithView(jobs.WithOwner(t.Context(), c.client), c.client)
+					ctx := rights.WithView(rights.WithOwner(t.Context(), c.client), c.client)
 					before := f.store.Commits().Count
 					submit := sync.OnceFunc(func() { f.order(c.order) })
 					if !isWaiting {

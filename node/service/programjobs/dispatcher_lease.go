@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	"workmanager/node/service/commit"
 )
 
@@ -28,7 +30,7 @@ func (d *Dispatcher) Lease(ctx context.Context, q jobs.LeaseQuery) (*jobs.TaskLe
 // LeaseMany leases up to q.Max program jobs that match q in one commit, waiting
 // up to q.Wait for the first. Each lease has the job's action. At equal priority, q.Kinds take turns.
 func (d *Dispatcher) LeaseMany(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLease, error) {
-	q.Owner, q.TTL, q.Max = jobs.ViewOf(ctx), clampTTL(q.TTL), min(max(q.Max, 1), maxGrants)
+	q.Owner, q.TTL, q.Max = rights.ViewOf(ctx), clampTTL(q.TTL), min(max(q.Max, 1), maxGrants)
 	in, err := jobFilterOf(ctx, &q)
 	if err != nil {
 		return nil, err
@@ -181,7 +183,7 @@ func (d *Dispatcher) LeaseJob(ctx context.Context, id jobs.ID, worker string, tt
 // Leased returns the job of a ticket, the signed token of a lease. See server.Tasks.
 func (d *Dispatcher) Leased(ctx context.Context, ticket string) (jobs.TaskLease, error) {
 	l, err := d.CurrentLease(ctx, ticket)
-	if err != nil || !jobs.Enrolled(ctx) {
+	if err != nil || !rights.Enrolled(ctx) {
 		return l, err
 	}
 	all, err := d.catalog.Programs(ctx)
@@ -206,7 +208,7 @@ func (d *Dispatcher) File(ctx context.Context, ticket string, sum jobs.Value) (j
 		return jobs.File{}, err
 	}
 	f, err := d.leases.LeasedFile(ctx, ticket, sum)
-	if jobs.CodeOf(err) == jobs.CodeNotFound && jobs.Enrolled(ctx) {
+	if jobs.CodeOf(err) == jobs.CodeNotFound && rights.Enrolled(ctx) {
 		f, err = d.programFile(ctx, ticket, sum)
 	}
 	return f, d.confirmRefusal(ctx, ticket, err)
@@ -288,7 +290,7 @@ func (d *Dispatcher) checkStarts(reports []jobs.TaskReport) error {
 
 // attachProgram adds the registered program p to the lease of an enrolled worker. A handler program adds only its timeout.
 // p is nil if the job's program is no longer registered, and attachProgram then returns an error.
-func (d *Dispatcher) attachProgram(ctx context.Context, p *jobs.Program, l *jobs.TaskLease) (err error) {
+func (d *Dispatcher) attachProgram(ctx context.Context, p *registry.Program, l *jobs.TaskLease) (err error) {
 	if p == nil {
 		return programRemovedError(l)
 	}

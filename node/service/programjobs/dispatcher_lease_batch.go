@@ -5,17 +5,18 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // LeaseBatch is like LeaseMany, but for an enrolled worker it adds the registered program to each lease, as Leased does.
 // See server.Tasks.
 func (d *Dispatcher) LeaseBatch(ctx context.Context, q jobs.LeaseQuery) ([]jobs.TaskLease, error) {
 	leases, err := d.LeaseMany(ctx, q)
-	if !jobs.Enrolled(ctx) {
+	if !rights.Enrolled(ctx) {
 		return leases, err
 	}
 	ctx = context.WithoutCancel(ctx)
-	in := jobFilter{owner: jobs.ViewOf(ctx), role: roleOf(ctx)}
+	in := jobFilter{owner: rights.ViewOf(ctx), role: roleOf(ctx)}
 	all, readErr := d.catalog.Programs(ctx)
 	var usable []jobs.TaskLease
 	var releases []jobs.TaskReport

@@ -9,6 +9,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/replica"
+	"workmanager/jobs/rights"
 	peersync "workmanager/sync"
 )
 
@@ -68,7 +70,7 @@ func TestReport_rejectsOutputOfCancelledJob(t *testing.T) {
 
 func TestRights_otherCallersCannotUseALease(t *testing.T) {
 	f, ctx := start(t), t.Context()
-	client := func(name string) context.Context { return jobs.WithView(jobs.WithOwner(ctx, name), name) }
+	client := func(name string) context.Context { return rights.WithView(rights.WithOwner(ctx, name), name) }
 	anna, ben, file := client("anna"), client("ben"), f.upload("anna's file")
 	sum := file.Content().Sum
 	jobstest.Check(t, f.Keep(anna, file))
@@ -86,8 +88,8 @@ func TestRights_otherCallersCannotUseALease(t *testing.T) {
 		ctx  context.Context
 		want string
 	}{
-		"owner": {anna, "anna's file"}, "operator": {ctx, "anna's file"}, "holder": {jobs.WithWorker(ctx, "w"), "anna's file"},
-		"client": {ben, "not_found"}, "worker": {jobs.WithWorker(ctx, "x"), "not_found"}, "--clients all": {jobs.WithOwner(ctx, "ben"), "forbidden"},
+		"owner": {anna, "anna's file"}, "operator": {ctx, "anna's file"}, "holder": {rights.WithWorker(ctx, "w"), "anna's file"},
+		"client": {ben, "not_found"}, "worker": {rights.WithWorker(ctx, "x"), "not_found"}, "--clients all": {rights.WithOwner(ctx, "ben"), "forbidden"},
 	} {
 		f.want(name, read(f.File(c.ctx, l.Ticket, sum)), c.want)
 	}
@@ -123,8 +125,8 @@ func TestSetPause_stopsLeasesOfOneKind(t *testing.T) {
 func TestExchange_peerClaimsAndWorkersCount(t *testing.T) {
 	f, ctx := start(t), t.Context()
 	j := f.submit(1, "", "k")
-	claim := jobs.Claim{ID: j.ID, Attempt: 1}
-	if granted := f.Claim([]jobs.Claim{claim, claim}); !granted[0] || granted[1] || f.ask("here", time.Hour) != nil {
+	claim := replica.Claim{ID: j.ID, Attempt: 1}
+	if granted := f.Claim([]replica.Claim{claim, claim}); !granted[0] || granted[1] || f.ask("here", time.Hour) != nil {
 		t.Errorf("an attempt was granted twice: %v", granted)
 	}
 	ours, err := f.Exchange(ctx, peersync.Dispatch{Workers: []jobs.WorkerOffer{{Kind: "k", Worker: "there"}}})

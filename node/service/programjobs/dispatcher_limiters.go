@@ -11,10 +11,11 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 )
 
-// limiters connects a jobs.Limiter per limited kind with this node's store. It is safe for concurrent use.
+// limiters connects a replica.Limiter per limited kind with this node's store. It is safe for concurrent use.
 type limiters struct {
 	registry  *store.Registry
 	taskTable *store.TaskTable
@@ -34,7 +35,7 @@ type limiters struct {
 
 // limiter is this node's state for the limit of one kind.
 type limiter struct {
-	jobs.Limiter
+	replica.Limiter
 	isUnsaved bool // the recorded job start times have changed since limiters.save last stored them
 
 	// After a refusal by the peer, usually because the end of a lease has not reached it yet, requests pause until
@@ -73,7 +74,7 @@ func (ls *limiters) update(ctx context.Context) (jobs.KindLimits, error) {
 	for _, limit := range limits {
 		l := ls.byKind[limit.Kind]
 		if l == nil {
-			l = &limiter{Limiter: jobs.Limiter{Limit: limit}}
+			l = &limiter{Limiter: replica.Limiter{Limit: limit}}
 			l.Learn(saved[limit.Kind].Starts, max(now.Sub(saved[limit.Kind].At), 0), now)
 		}
 		l.Limit, l.retryAt = limit, time.Time{}
@@ -142,19 +143,19 @@ func (ls *limiters) room(ctx context.Context, kind string) (n int, wait time.Dur
 
 // admit grants or refuses permits to lease jobs of limited kinds. The permits of a kind with a rate are stored first,
 // so that a restart does not forget them. After an error no permit is held.
-func (ls *limiters) admit(ctx context.Context, permits []jobs.Permit, isLocal bool) ([]jobs.Admission, error) {
+func (ls *limiters) admit(ctx context.Context, permits []replica.Permit, isLocal bool) ([]replica.Admission, error) {
 	byKind := map[string][]int{}
 	for i, p := range permits {
 		byKind[p.Kind] = append(byKind[p.Kind], i)
 	}
-	admissions := make([]jobs.Admission, len(permits))
-	var admitted []jobs.Permit
+	admissions := make([]replica.Admission, len(permits))
+	var admitted []replica.Permit
 	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
 		mustSave := false
 		err := ls.withLeaseCount(ctx, kind, func(l *limiter, leased int, now time.Time) {
 			for _, i := range byKind[kind] {
 				admissions[i] = l.Admit(permits[i], isLocal, leased, now)
-				if admissions[i] == jobs.Admitted {
+				if admissions[i] == replica.Admitted {
 					admitted = append(admitted, permits[i])
 					mustSave = l.Limit.Rate.Count > 0
 				}
@@ -186,7 +187,7 @@ func (ls *limiters) save(ctx context.Context, kind string) error {
 }
 
 // release returns permits that were not used.
-func (ls *limiters) release(permits []jobs.Permit) {
+func (ls *limiters) release(permits []replica.Permit) {
 	kinds := map[string]bool{}
 	for _, p := range permits {
 		kinds[p.Kind] = true
@@ -207,10 +208,10 @@ func (ls *limiters) isPending(kind string, id jobs.ID) (isPending bool) {
 }
 
 // recordPeerAdmission pauses the requests for a kind after a refusal by the peer, for longer each time.
-func (ls *limiters) recordPeerAdmission(kind string, a jobs.Admission) {
+func (ls *limiters) recordPeerAdmission(kind string, a replica.Admission) {
 	ls.withLimiter(kind, func(l *limiter, now time.Time) {
 		switch {
-		case a == jobs.Admitted:
+		case a == replica.Admitted:
 			l.backoff = 0
 		case l.remainingBackoff(now) == 0:
 			l.backoff = min(max(2*l.backoff, time.Millisecond), stepInterval)
@@ -266,10 +267,10 @@ func (ls *limiters) step(ctx context.Context) error {
 }
 
 // startHistories returns the recent job start times of each kind with a rate limit.
-func (ls *limiters) startHistories() map[string][]jobs.Starts {
+func (ls *limiters) startHistories() map[string][]replica.Starts {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	all := map[string][]jobs.Starts{}
+	all := map[string][]replica.Starts{}
 	for kind, l := range ls.byKind {
 		if history := l.History(ls.now()); len(history) > 0 {
 			all[kind] = history
@@ -279,7 +280,7 @@ func (ls *limiters) startHistories() map[string][]jobs.Starts {
 }
 
 // mergeHistories adds the job start times that this node has missed, given the peer's histories.
-func (ls *limiters) mergeHistories(histories map[string][]jobs.Starts) {
+func (ls *limiters) mergeHistories(histories map[string][]replica.Starts) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	now := ls.now()

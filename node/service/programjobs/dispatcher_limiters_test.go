@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 )
 
@@ -13,23 +14,23 @@ import (
 func TestLimiters_everyRefusalByThePeerStartsAPause(t *testing.T) {
 	now := time.Unix(1000, 0)
 	limits := jobs.KindLimits{{Kind: "k", Concurrency: 2}}
-	l := &limiter{Limiter: jobs.Limiter{Limit: limits[0]}}
+	l := &limiter{Limiter: replica.Limiter{Limit: limits[0]}}
 	ls := &limiters{now: func() time.Time { return now }, wake: func(string) {}, byKind: map[string]*limiter{"k": l}}
 	ls.limits.Store(&limits)
 
 	events := map[string]func(){
-		"a permit":          func() { ls.recordPeerAdmission("k", jobs.Admitted) },
+		"a permit":          func() { ls.recordPeerAdmission("k", replica.Admitted) },
 		"the end of a job":  func() { ls.observe(slices.Values([]store.TaskState{{Kind: "k", Attempt: 1}})) },
 		"a step backwards":  func() { now = now.Add(-time.Hour) },
 		"the end of a wait": func() { now = now.Add(stepInterval) },
 	}
 	for name, event := range events {
-		ls.recordPeerAdmission("k", jobs.LimitReached)
+		ls.recordPeerAdmission("k", replica.LimitReached)
 		event()
 		if pause := l.remainingBackoff(now); pause != 0 {
 			t.Errorf("after %s, the pause is %v, want none", name, pause)
 		}
-		ls.recordPeerAdmission("k", jobs.LimitReached)
+		ls.recordPeerAdmission("k", replica.LimitReached)
 		if l.remainingBackoff(now) == 0 {
 			t.Errorf("after %s, a refusal starts no pause", name)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/blobstore"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/space"
 	peersync "workmanager/sync"
 )
@@ -28,18 +29,18 @@ const (
 
 // claim is a reservation of a job's attempt, with the time at which this node granted it.
 type claim struct {
-	jobs.Claim
+	replica.Claim
 	at time.Time
 }
 
 // allows reports whether next is for a later attempt, or repeats the claim of the same holder.
-func (c claim) allows(next jobs.Claim) bool {
+func (c claim) allows(next replica.Claim) bool {
 	isRepeated := next.Holder != "" && next.Holder == c.Holder
 	return next.Attempt > c.Attempt || isRepeated
 }
 
 // Claim grants each claim that is the first for the attempt. See sync.Dispatcher.
-func (d *Dispatcher) Claim(claims []jobs.Claim) []bool {
+func (d *Dispatcher) Claim(claims []replica.Claim) []bool {
 	first, now := make([]bool, len(claims)), d.now()
 	d.claimsMu.Lock()
 	defer d.claimsMu.Unlock()
@@ -54,7 +55,7 @@ func (d *Dispatcher) Claim(claims []jobs.Claim) []bool {
 }
 
 // isClaimed reports whether Claim would refuse c.
-func (d *Dispatcher) isClaimed(c jobs.Claim) bool {
+func (d *Dispatcher) isClaimed(c replica.Claim) bool {
 	d.claimsMu.Lock()
 	defer d.claimsMu.Unlock()
 	return !d.claims[c.ID].allows(c)
@@ -62,7 +63,7 @@ func (d *Dispatcher) isClaimed(c jobs.Claim) bool {
 
 // unclaim withdraws a claim at this node that has led to no lease. The job's earlier attempts stay claimed, since a peer
 // that lags may still ask for them.
-func (d *Dispatcher) unclaim(c jobs.Claim) {
+func (d *Dispatcher) unclaim(c replica.Claim) {
 	d.claimsMu.Lock()
 	defer d.claimsMu.Unlock()
 	if held := d.claims[c.ID]; held.Claim == c {
@@ -88,9 +89,9 @@ func (d *Dispatcher) expireClaims() {
 }
 
 // acquireClaims reports for each claim whether both nodes have granted it.
-func (d *Dispatcher) acquireClaims(ctx context.Context, claims ...jobs.Claim) []bool {
+func (d *Dispatcher) acquireClaims(ctx context.Context, claims ...replica.Claim) []bool {
 	first := d.Claim(claims)
-	var pending []jobs.Claim
+	var pending []replica.Claim
 	var indexes []int
 	for i, c := range claims {
 		if first[i] {
@@ -135,7 +136,7 @@ func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.O
 		return err
 	}
 
-	var claims []jobs.Claim
+	var claims []replica.Claim
 	var claimOrders []*jobs.Order
 	for _, o := range submitterOrders {
 		j, exists := known[o.ID]
@@ -143,7 +144,7 @@ func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.O
 		case exists && !d.mayLease(o.ID), j.Phase == jobs.Leased && j.Worker != o.Worker:
 			o.TTL = 0
 		case j.Phase != jobs.Over:
-			claims, claimOrders = append(claims, jobs.Claim{ID: o.ID, Attempt: j.Attempt + 1, Holder: o.Worker}), append(claimOrders, o)
+			claims, claimOrders = append(claims, replica.Claim{ID: o.ID, Attempt: j.Attempt + 1, Holder: o.Worker}), append(claimOrders, o)
 		}
 	}
 

@@ -5,16 +5,17 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 )
 
 func TestUnclaim_keepsEarlierAttemptsClaimed(t *testing.T) {
 	d := &Dispatcher{now: time.Now, claims: map[jobs.ID]claim{}}
-	first := jobs.Claim{ID: jobs.ID{1}, Attempt: 1}
-	second := jobs.Claim{ID: jobs.ID{1}, Attempt: 2}
-	d.Claim([]jobs.Claim{first, second})
+	first := replica.Claim{ID: jobs.ID{1}, Attempt: 1}
+	second := replica.Claim{ID: jobs.ID{1}, Attempt: 2}
+	d.Claim([]replica.Claim{first, second})
 	d.unclaim(second)
 
-	granted := d.Claim([]jobs.Claim{first, second})
+	granted := d.Claim([]replica.Claim{first, second})
 	if granted[0] {
 		t.Error("the first attempt was granted twice")
 	}

@@ -7,23 +7,24 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 )
 
-// Every lease of a kind with a limit needs a permit from both nodes; see jobs.Limiter. A caller that
+// Every lease of a kind with a limit needs a permit from both nodes; see replica.Limiter. A caller that
 // acquires a permit must either commit the lease or release the permit.
 
 // Admit implements sync.Dispatcher.
-func (d *Dispatcher) Admit(ctx context.Context, requested, released []jobs.Permit) ([]jobs.Admission, error) {
+func (d *Dispatcher) Admit(ctx context.Context, requested, released []replica.Permit) ([]replica.Admission, error) {
 	d.limiters.release(released)
 	return d.admit(ctx, requested, false)
 }
 
 // admit grants or refuses permits at this node. A node that is behind would count leases that have ended, so it admits
 // everything, and the peer decides alone.
-func (d *Dispatcher) admit(ctx context.Context, permits []jobs.Permit, isLocal bool) ([]jobs.Admission, error) {
+func (d *Dispatcher) admit(ctx context.Context, permits []replica.Permit, isLocal bool) ([]replica.Admission, error) {
 	if d.pair.Behind() != nil {
-		return make([]jobs.Admission, len(permits)), nil
+		return make([]replica.Admission, len(permits)), nil
 	}
 	return d.limiters.admit(ctx, permits, isLocal)
 }
@@ -31,7 +32,7 @@ func (d *Dispatcher) admit(ctx context.Context, permits []jobs.Permit, isLocal b
 // acquirePermits requests permits from both nodes, starting with the arbiter, the node that decides conflicts. If each
 // node started with itself, both could take the last slot and refuse each other. An unreachable peer admits
 // everything.
-func (d *Dispatcher) acquirePermits(ctx context.Context, permits []jobs.Permit) ([]jobs.Admission, error) {
+func (d *Dispatcher) acquirePermits(ctx context.Context, permits []replica.Permit) ([]replica.Admission, error) {
 	if len(permits) == 0 {
 		return nil, nil
 	}
@@ -41,7 +42,7 @@ func (d *Dispatcher) acquirePermits(ctx context.Context, permits []jobs.Permit) 
 	releaseFirst := d.limiters.release
 	if !d.pair.IsArbiter() {
 		first, second = second, first
-		releaseFirst = func(refused []jobs.Permit) { d.pair.Admit(ctx, nil, refused) }
+		releaseFirst = func(refused []replica.Permit) { d.pair.Admit(ctx, nil, refused) }
 	}
 
 	admissions, err := first(ctx, permits)
@@ -49,10 +50,10 @@ func (d *Dispatcher) acquirePermits(ctx context.Context, permits []jobs.Permit) 
 		return nil, err
 	}
 
-	var passed, refused []jobs.Permit
+	var passed, refused []replica.Permit
 	var indexes []int
 	for i, a := range admissions {
-		if a == jobs.Admitted {
+		if a == replica.Admitted {
 			passed, indexes = append(passed, permits[i]), append(indexes, i)
 		}
 	}
@@ -65,7 +66,7 @@ func (d *Dispatcher) acquirePermits(ctx context.Context, permits []jobs.Permit) 
 
 	for k, a := range final {
 		admissions[indexes[k]] = a
-		if a != jobs.Admitted {
+		if a != replica.Admitted {
 			refused = append(refused, passed[k])
 		}
 	}
@@ -73,11 +74,11 @@ func (d *Dispatcher) acquirePermits(ctx context.Context, permits []jobs.Permit) 
 	return admissions, nil
 }
 
-func (d *Dispatcher) admitLocally(ctx context.Context, permits []jobs.Permit) ([]jobs.Admission, error) {
+func (d *Dispatcher) admitLocally(ctx context.Context, permits []replica.Permit) ([]replica.Admission, error) {
 	return d.admit(ctx, permits, true)
 }
 
-func (d *Dispatcher) admitAtPeer(ctx context.Context, permits []jobs.Permit) ([]jobs.Admission, error) {
+func (d *Dispatcher) admitAtPeer(ctx context.Context, permits []replica.Permit) ([]replica.Admission, error) {
 	admissions := d.pair.Admit(ctx, permits, nil)
 	for i, a := range admissions {
 		d.limiters.recordPeerAdmission(permits[i].Kind, a)
@@ -86,8 +87,8 @@ func (d *Dispatcher) admitAtPeer(ctx context.Context, permits []jobs.Permit) ([]
 }
 
 // releaseUnused releases each acquired permit whose lease was not committed.
-func (d *Dispatcher) releaseUnused(ctx context.Context, permits []jobs.Permit, isLeased func(jobs.ID) bool) {
-	var unused []jobs.Permit
+func (d *Dispatcher) releaseUnused(ctx context.Context, permits []replica.Permit, isLeased func(jobs.ID) bool) {
+	var unused []replica.Permit
 	for _, p := range permits {
 		if !isLeased(p.ID) {
 			unused = append(unused, p)
@@ -103,7 +104,7 @@ func (d *Dispatcher) releaseUnused(ctx context.Context, permits []jobs.Permit, i
 
 // acquireSubmitterPermits acquires permits for the submissions (orders) that request a lease of a limited kind, and
 // clears the TTL of those that get none.
-func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.Order) ([]jobs.Permit, error) {
+func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.Order) ([]replica.Permit, error) {
 	limits, err := d.catalog.Limits(ctx)
 	if len(limits) == 0 {
 		return nil, err
@@ -122,7 +123,7 @@ func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.O
 		return nil, err
 	}
 
-	var permits, acquired []jobs.Permit
+	var permits, acquired []replica.Permit
 	var permitOrders []*jobs.Order
 	for _, o := range orders {
 		j := known[o.ID]
@@ -132,16 +133,16 @@ func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.O
 			continue
 		}
 
-		p := jobs.Permit{ID: o.ID, Kind: o.Action.Kind, Attempt: j.Attempt + 1}
+		p := replica.Permit{ID: o.ID, Kind: o.Action.Kind, Attempt: j.Attempt + 1}
 		if j.Phase == jobs.Leased {
-			p.Use = jobs.RestartAttempt
+			p.Use = replica.RestartAttempt
 		}
 		permits, permitOrders = append(permits, p), append(permitOrders, o)
 	}
 
 	admissions, err := d.acquirePermits(ctx, permits)
 	for i, a := range admissions {
-		if a == jobs.Admitted {
+		if a == replica.Admitted {
 			acquired = append(acquired, permits[i])
 		} else {
 			permitOrders[i].TTL = 0
@@ -209,13 +210,13 @@ func (d *Dispatcher) renew(ctx context.Context, tickets []string, ttl time.Durat
 }
 
 // reviveLease renews an expired lease if the permit p is granted.
-func (d *Dispatcher) reviveLease(ctx context.Context, p jobs.Permit, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
-	permits := []jobs.Permit{p}
+func (d *Dispatcher) reviveLease(ctx context.Context, p replica.Permit, ticket string, ttl time.Duration, done float64) (jobs.TaskLease, error) {
+	permits := []replica.Permit{p}
 	admissions, err := d.acquirePermits(ctx, permits)
 	if err != nil {
 		return jobs.TaskLease{}, err
 	}
-	if admissions[0] != jobs.Admitted {
+	if admissions[0] != replica.Admitted {
 		return jobs.TaskLease{}, jobs.Errorf(jobs.CodeLeaseEnded,
 			"the lease of job %s has expired, and its slot under the limit of %s was given away; stop working on it", p.ID, p.Kind)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // Reschedule moves the start of a delayed job. See server.Tasks.
@@ -45,7 +46,7 @@ func (d *Dispatcher) checkUpToDate(ctx context.Context, id jobs.ID) error {
 		return err
 	}
 	parked, _, err := d.replica.ParkedVersion(ctx, id)
-	if parked == nil || err != nil || !jobs.Sees(ctx, parked.Job) || !d.pair.IsFeedArriving() {
+	if parked == nil || err != nil || !rights.Sees(ctx, parked.Job) || !d.pair.IsFeedArriving() {
 		return err
 	}
 	return jobs.Errorf(jobs.CodeUnavailable, "job %s has changed at the peer and is not replicated here yet: try again, or use the peer", id).Retry(time.Second)

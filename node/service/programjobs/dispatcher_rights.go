@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // A lease reveals a program job's variables and files, and the holder supplies the output. So a ticket
@@ -29,24 +30,24 @@ func (d *Dispatcher) checkTicket(ctx context.Context, ticket string) (jobs.ID, e
 		}
 		id, err = d.leases.TicketJob(ticket)
 	}
-	if err == nil && jobs.WorkerOf(ctx) != "" {
+	if err == nil && rights.WorkerOf(ctx) != "" {
 		return id, d.checkLeaseHolder(ctx, ticket)
 	}
-	if err != nil || jobs.ViewOf(ctx) == "" && jobs.OwnerOf(ctx) == "" { // the caller is not a restricted client
+	if err != nil || rights.ViewOf(ctx) == "" && rights.OwnerOf(ctx) == "" { // the caller is not a restricted client
 		return id, err
 	}
 
 	j, found, err := d.taskTable.Job(ctx, id)
 	if err == nil && !found {
 		var v jobs.View
-		v, err = d.commit.Job(jobs.WithView(ctx, ""), id) // the rights are checked below
+		v, err = d.commit.Job(rights.WithView(ctx, ""), id) // the rights are checked below
 		j = v.Job
 	}
 
-	if err == nil && jobs.Serves(ctx, j.Kind) && !jobs.Reserved(j.Kind) {
+	if err == nil && rights.Serves(ctx, j.Kind) && !jobs.Reserved(j.Kind) {
 		return id, nil
 	}
-	if jobs.CodeOf(err) == jobs.CodeNotFound || err == nil && !jobs.Sees(ctx, j) {
+	if jobs.CodeOf(err) == jobs.CodeNotFound || err == nil && !rights.Sees(ctx, j) {
 		err = errNoLease
 	}
 	if err == nil {
@@ -58,9 +59,9 @@ func (d *Dispatcher) checkTicket(ctx context.Context, ticket string) (jobs.ID, e
 // checkDelivered returns an error unless the caller may complete a job without sending the output. Only the job's
 // submitter may, since it has the output already, and on a shared node only if the output is too large to store.
 func (d *Dispatcher) checkDelivered(ctx context.Context, id jobs.ID, output jobs.Delivered) error {
-	isAllowed := !jobs.Enrolled(ctx) && (d.isPrivate || output.Size > d.maxBytes)
-	if isAllowed && jobs.OwnerOf(ctx) != "" {
-		v, err := d.commit.Job(jobs.WithView(ctx, ""), id)
+	isAllowed := !rights.Enrolled(ctx) && (d.isPrivate || output.Size > d.maxBytes)
+	if isAllowed && rights.OwnerOf(ctx) != "" {
+		v, err := d.commit.Job(rights.WithView(ctx, ""), id)
 		if err != nil {
 			return err
 		}
@@ -108,7 +109,7 @@ func (d *Dispatcher) isLeaseLost(ctx context.Context, ticket string) (jobs.ID, b
 
 // checkOwner refuses a client that does not own j. With --clients all, a client sees such jobs.
 func checkOwner(ctx context.Context, j *jobs.Job) error {
-	if owner := jobs.OwnerOf(ctx); owner != "" && owner != j.Owner {
+	if owner := rights.OwnerOf(ctx); owner != "" && owner != j.Owner {
 		return jobs.Errorf(jobs.CodeForbidden, "job %s does not belong to client %q: only its owner or an operator may lease it or use its lease", j.ID, owner)
 	}
 	return nil
@@ -133,7 +134,7 @@ func (d *Dispatcher) checkLeaseHolder(ctx context.Context, ticket string) error 
 		return nil
 	}
 
-	worker, holders := jobs.WorkerOf(ctx), task.Holders(attempt)
+	worker, holders := rights.WorkerOf(ctx), task.Holders(attempt)
 	switch {
 	case worker != task.Holder() && d.roster.IsQuarantined(worker):
 		// A quarantine revokes only the lease that the row names.
@@ -168,7 +169,7 @@ func (d *Dispatcher) isHolderAtPeer(ctx context.Context, ticket string) (bool, e
 
 	var holders []string
 	err = json.NewDecoder(body).Decode(&holders)
-	return slices.Contains(holders, jobs.WorkerOf(ctx)), err
+	return slices.Contains(holders, rights.WorkerOf(ctx)), err
 }
 
 // serveHolders answers the peer's isHolderAtPeer.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 )
 
@@ -257,7 +258,9 @@ func (r *round) leavesToEarlierWorker(ctx context.Context, q *jobs.LeaseQuery, j
 	return true
 }
 
-func claimOf(j *store.ReadyJob) jobs.Claim { return jobs.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1} }
+func claimOf(j *store.ReadyJob) replica.Claim {
+	return replica.Claim{ID: j.ID, Attempt: j.Task.Attempt + 1}
+}
 
 // reserve claims a job at this node, and reports whether it could. A job that needs a permit or the peer's
 // agreement is claimed only once it has them, because a claim that is not used blocks the job until it expires.
@@ -272,7 +275,7 @@ func (r *round) reserve(j *store.ReadyJob) bool {
 			return false
 		}
 	} else if limit == nil {
-		return d.Claim([]jobs.Claim{claimOf(j)})[0]
+		return d.Claim([]replica.Claim{claimOf(j)})[0]
 	}
 
 	if d.isClaimed(claimOf(j)) {
@@ -313,7 +316,7 @@ func (r *round) commit(ctx context.Context) {
 
 // lease commits the grants that the peer has not claimed.
 func (r *round) lease(ctx context.Context) []*jobs.TaskLease {
-	claims := make([]jobs.Claim, len(r.grants))
+	claims := make([]replica.Claim, len(r.grants))
 	for i, g := range r.grants {
 		claims[i] = claimOf(g.Job)
 		if r.needsAgreement(g.Job) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 )
 
 // This file applies the limits of kinds to a round.
@@ -56,12 +57,12 @@ func (r *round) hasRoom(ctx context.Context, kind string) (bool, error) {
 
 // permitGrants acquires permits and this node's claims for the grants of limited kinds, and drops the
 // grants that lack either. It returns the permits.
-func (r *round) permitGrants(ctx context.Context) (acquired []jobs.Permit) {
-	var permits []jobs.Permit
+func (r *round) permitGrants(ctx context.Context) (acquired []replica.Permit) {
+	var permits []replica.Permit
 	var indexes []int
 	for i, g := range r.grants {
 		if r.limits.Of(g.Job.Kind) != nil {
-			permits = append(permits, jobs.Permit{ID: g.Job.ID, Kind: g.Job.Kind, Attempt: g.Job.Task.Attempt + 1})
+			permits = append(permits, replica.Permit{ID: g.Job.ID, Kind: g.Job.Kind, Attempt: g.Job.Task.Attempt + 1})
 			indexes = append(indexes, i)
 		}
 	}
@@ -74,12 +75,12 @@ func (r *round) permitGrants(ctx context.Context) (acquired []jobs.Permit) {
 		}
 		// A job whose permit is taken must not be claimed: that would make the permit's holder fail too. If the holder
 		// leases the job, its own permits and claims cover the lease until it is replicated.
-		if admissions[k] != jobs.Admitted {
+		if admissions[k] != replica.Admitted {
 			r.drop(i)
 			continue
 		}
 		acquired = append(acquired, permits[k])
-		if !r.dispatcher.Claim([]jobs.Claim{claimOf(r.grants[i].Job)})[0] {
+		if !r.dispatcher.Claim([]replica.Claim{claimOf(r.grants[i].Job)})[0] {
 			r.drop(i)
 		}
 	}

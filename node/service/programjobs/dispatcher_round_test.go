@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/replica"
 	"workmanager/node/service/commit"
 )
 
@@ -208,7 +209,7 @@ func TestLease_idleWaiterGetsTheJobWhenTheObstacleIsGone(t *testing.T) {
 			return func() { jobstest.Check(t, f.OrderQuarantine(f.t.Context(), "lift", "w", "ops", "")) }
 		},
 		"claim of the peer": func(f *fixture) func() {
-			f.Claim([]jobs.Claim{{ID: jobs.ID{1}, Attempt: 1}})
+			f.Claim([]replica.Claim{{ID: jobs.ID{1}, Attempt: 1}})
 			return func() { f.advance(6 * time.Second) }
 		},
 	} {

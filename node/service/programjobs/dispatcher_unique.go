@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 	peersync "workmanager/sync"
 	"workmanager/sync/wire"
@@ -48,7 +49,7 @@ type peerStarts struct {
 }
 
 // record notes an agreement to q, if its job could be replaced.
-func (ps *peerStarts) record(q *jobs.OrderQuestion) {
+func (ps *peerStarts) record(q *replica.OrderQuestion) {
 	if q.Group.Mode != jobs.Unique || q.Attempt != 1 {
 		return
 	}

@@ -16,7 +16,7 @@ import (
 
 // jobFilter selects the jobs for a lease request. An empty kind matches all jobs of the owner, or, for an enrolled worker,
 // all jobs of registered programs. If a worker of the fleet requests jobs for a handler program, owner is the client that
-// the program's handlers act as (jobs.Program.As).
+// the program's handlers act as (registry.Program.As).
 type jobFilter struct {
 	kind  string // one kind, or several, sorted and separated by commas
 	owner string

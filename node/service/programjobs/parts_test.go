@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
 	"workmanager/node/service/commit"
@@ -42,7 +43,7 @@ func TestCatalog_aloneRefusesAnUnregisteredVersion(t *testing.T) {
 	cfg.Store.Registry = s.Registry
 	catalog := newCatalog(cfg)
 
-	program := jobs.Program{ID: jobs.ID{1}, Name: "app", Version: "1", Command: []string{"true"}}
+	program := registry.Program{ID: jobs.ID{1}, Name: "app", Version: "1", Command: []string{"true"}}
 	row, err := program.Order(nil)
 	if err != nil {
 		t.Fatal(err)

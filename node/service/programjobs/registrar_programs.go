@@ -7,11 +7,12 @@ import (
 	"strconv"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // AddProgram registers p. A node that is behind accepts only a version that is named and new: the peer may have used
 // the next number, or removed the registration that p repeats. See server.Registry.
-func (r *Registrar) AddProgram(ctx context.Context, p jobs.Program, files []jobs.OrderFile) (jobs.Program, jobs.Durability, error) {
+func (r *Registrar) AddProgram(ctx context.Context, p registry.Program, files []jobs.OrderFile) (registry.Program, jobs.Durability, error) {
 	r.changeMu.Lock()
 	defer r.changeMu.Unlock()
 	behind := r.commit.Pair.Behind()
@@ -68,7 +69,7 @@ func (r *Registrar) removeSuperseded(ctx context.Context, kind string) error {
 
 // prepareRegistration sets the version and the files of p, and returns the submission for p's row. If p
 // equals a registered version, the submission is for the existing row.
-func prepareRegistration(all jobs.Programs, p *jobs.Program, files []jobs.OrderFile) (jobs.Order, error) {
+func prepareRegistration(all registry.Programs, p *registry.Program, files []jobs.OrderFile) (jobs.Order, error) {
 	existing, versioned := all.Named(p.Kind()), p.Version != ""
 	if !versioned {
 		last := 0
@@ -89,7 +90,7 @@ func prepareRegistration(all jobs.Programs, p *jobs.Program, files []jobs.OrderF
 		return o, err
 	}
 
-	kept, err := jobs.ProgramOf(action)
+	kept, err := registry.ProgramOf(action)
 	switch p.Command, p.Files = kept.Command, kept.Files; {
 	case err != nil:
 		return o, err
@@ -97,7 +98,7 @@ func prepareRegistration(all jobs.Programs, p *jobs.Program, files []jobs.OrderF
 		*p = *existing
 	case existing != nil && versioned:
 		return o, jobs.Errorf(jobs.CodeConflict, "%s is already registered with different files or settings, and a version never changes: choose another version, or omit it to get the next number", p.Kind())
-	case len(all) >= jobs.MaxPrograms:
+	case len(all) >= registry.MaxPrograms:
 		return o, jobs.Errorf(jobs.CodeConflict, "the limit of %d registered program versions is reached: remove some", len(all))
 	}
 
@@ -105,12 +106,12 @@ func prepareRegistration(all jobs.Programs, p *jobs.Program, files []jobs.OrderF
 }
 
 // RemoveProgram removes one version if kind is NAME@VERSION, or all versions if it is NAME. See server.Registry.
-func (r *Registrar) RemoveProgram(ctx context.Context, kind string) (jobs.Programs, jobs.Durability, error) {
+func (r *Registrar) RemoveProgram(ctx context.Context, kind string) (registry.Programs, jobs.Durability, error) {
 	return r.RemoveRegistration(ctx, kind, jobs.ID{})
 }
 
 // RemoveRegistration is like RemoveProgram, but a non-zero id selects one registration. See server.Registry.
-func (r *Registrar) RemoveRegistration(ctx context.Context, kind string, id jobs.ID) (removed jobs.Programs, d jobs.Durability, err error) {
+func (r *Registrar) RemoveRegistration(ctx context.Context, kind string, id jobs.ID) (removed registry.Programs, d jobs.Durability, err error) {
 	behind := r.commit.Pair.Behind()
 	if behind != nil && id == (jobs.ID{}) { // the peer may have other registrations with this name
 		return nil, d, behind
@@ -121,9 +122,9 @@ func (r *Registrar) RemoveRegistration(ctx context.Context, kind string, id jobs
 		return nil, d, err
 	}
 
-	isNamed := func(p jobs.Program) bool { return p.Name == kind || p.Kind() == kind }
+	isNamed := func(p registry.Program) bool { return p.Name == kind || p.Kind() == kind }
 	if id != (jobs.ID{}) {
-		i := slices.IndexFunc(all, func(p jobs.Program) bool { return p.ID == id && isNamed(p) })
+		i := slices.IndexFunc(all, func(p registry.Program) bool { return p.ID == id && isNamed(p) })
 		if i < 0 {
 			return nil, d, cmp.Or[error](behind, jobs.Errorf(jobs.CodeNotFound, "%s has no registration %s", kind, id))
 		}
@@ -147,7 +148,7 @@ func (r *Registrar) RemoveRegistration(ctx context.Context, kind string, id jobs
 }
 
 // checkConflicts returns an error if registering p would make a name or a kind refer to two different programs.
-func checkConflicts(all jobs.Programs, p *jobs.Program) error {
+func checkConflicts(all registry.Programs, p *registry.Program) error {
 	conflict := func(format string, args ...any) error { return jobs.Errorf(jobs.CodeConflict, format, args...) }
 	if old := all.Named(p.Name); old != nil && old.HasHandlers() != p.HasHandlers() {
 		if old.HasHandlers() {
@@ -156,9 +157,9 @@ func checkConflicts(all jobs.Programs, p *jobs.Program) error {
 		return conflict("%s is a sandboxed program: choose another name, or remove it first with 'workmanager program rm %[1]s'", p.Name)
 	}
 
-	others := slices.DeleteFunc(all.Handlers(), func(other jobs.Program) bool { return other.Name == p.Name })
-	if p.HasHandlers() && len(others) >= jobs.MaxHandlerPrograms {
-		return conflict("the limit of %d handler programs is reached: serve the kinds from one of them, or remove one with 'workmanager program rm NAME'", jobs.MaxHandlerPrograms)
+	others := slices.DeleteFunc(all.Handlers(), func(other registry.Program) bool { return other.Name == p.Name })
+	if p.HasHandlers() && len(others) >= registry.MaxHandlerPrograms {
+		return conflict("the limit of %d handler programs is reached: serve the kinds from one of them, or remove one with 'workmanager program rm NAME'", registry.MaxHandlerPrograms)
 	}
 
 	for _, other := range others {

@@ -7,6 +7,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 )
 
 // The rows are submitted directly, as replication would add them after a partition.
@@ -16,7 +18,7 @@ func TestPrograms_sameVersionAtBothNodes(t *testing.T) {
 	for _, repair := range []string{"add", "remove"} {
 		f, ctx := start(t), t.Context()
 		for i, p := range [][2]string{{"v", "cat"}, {"v", "tac"}, {"same", "cat"}, {"same", "cat"}} {
-			o, err := jobs.Program{ID: jobs.ID{byte(9 - i)}, Name: p[0], Version: "1", Command: p[1:]}.Order(nil)
+			o, err := registry.Program{ID: jobs.ID{byte(9 - i)}, Name: p[0], Version: "1", Command: p[1:]}.Order(nil)
 			if err == nil {
 				_, err = f.Submit(ctx, []jobs.Order{o}, jobs.AckDefault)
 			}
@@ -41,7 +43,7 @@ func TestPrograms_sameVersionAtBothNodes(t *testing.T) {
 		var err error
 		want := []string{"same@1 cat"}
 		if repair == "add" {
-			_, _, err = f.AddProgram(ctx, jobs.Program{ID: jobs.ID{20}, Name: "v", Command: []string{"cat"}}, nil)
+			_, _, err = f.AddProgram(ctx, registry.Program{ID: jobs.ID{20}, Name: "v", Command: []string{"cat"}}, nil)
 			want = []string{"v@1 tac", "same@1 cat", "v@2 cat"}
 		} else {
 			_, _, err = f.RemoveProgram(ctx, "v@1")
@@ -55,14 +57,14 @@ func TestPrograms_clientCannotChangeWhatRuns(t *testing.T) {
 	f, ctx := start(t), t.Context()
 	script := f.upload("#!/bin/sh\n")
 	files := []jobs.OrderFile{{Path: "k.sh", Upload: script, Executable: true}}
-	p := jobs.Program{ID: jobs.ID{9}, Name: "k", Command: []string{"k.sh", "first"}, Needs: jobs.Needs{Cores: 2, Arch: "arm64"}}
+	p := registry.Program{ID: jobs.ID{9}, Name: "k", Command: []string{"k.sh", "first"}, Needs: jobs.Needs{Cores: 2, Arch: "arm64"}}
 	f.order(jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Env: map[string]string{"A": "b"}}}) // before the registration
 	for range 2 {
 		added, _, err := f.AddProgram(ctx, p, files)
 		jobstest.Check(t, err)
 		f.want("version", added.Kind(), "k@1")
 	}
-	_, _, err := f.AddProgram(ctx, jobs.Program{ID: jobs.ID{8}, Name: "k", Version: "1", Command: []string{"cat"}}, nil)
+	_, _, err := f.AddProgram(ctx, registry.Program{ID: jobs.ID{8}, Name: "k", Version: "1", Command: []string{"cat"}}, nil)
 	f.want("changed version", code(err), jobs.CodeConflict)
 	for name, c := range map[string]struct {
 		order jobs.Order
@@ -80,7 +82,7 @@ func TestPrograms_clientCannotChangeWhatRuns(t *testing.T) {
 		f.want(name, code(f.Allows(ctx, &c.order)), c.want)
 	}
 
-	worker := jobs.WithWorker(ctx, "w")
+	worker := rights.WithWorker(ctx, "w")
 	_, err = f.Leased(worker, f.ask("w", time.Hour).Ticket)
 	if code(err) != jobs.CodeLeaseEnded || f.view(jobs.ID{1}).Rank != jobs.Failed {
 		t.Errorf("a job with variables that predates the registration: %v", err)

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store"
 	"workmanager/node/service/commit"
 	peersync "workmanager/sync"
@@ -30,7 +30,7 @@ type Config struct {
 	IsPrivate bool
 	// FleetRuns is what the fleet's workers may lease. If that includes handlers, HasClient must report
 	// whether a client has a valid token.
-	FleetRuns jobs.FleetRuns
+	FleetRuns registry.FleetRuns
 	HasClient func(name string) bool
 	// Cluster is the cluster's name, from which the IDs of schedules' jobs are derived. Retention is how long ended jobs
 	// are kept, which bounds how late a missed slot of a schedule may still fire.

@@ -12,6 +12,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/browse"
 	peersync "workmanager/sync"
@@ -39,7 +40,7 @@ func startShared(t *testing.T) *sharedNode {
 }
 
 func (f *fixture) as(client string) context.Context {
-	return jobs.WithView(jobs.WithOwner(f.t.Context(), client), client)
+	return rights.WithView(rights.WithOwner(f.t.Context(), client), client)
 }
 
 func entryID(name string) jobs.ID { return jobs.KeyID("", "", name) }
@@ -187,7 +188,7 @@ var sharedTables = map[string]struct {
 		add: func(n *sharedNode, client string, names []string) {
 			// With --clients all, the flood reads the jobs of the other client.
 			for _, o := range n.submitEach("bob", names, func(o *jobs.Order, _ string) { o.Tags.Run = "r" }) {
-				_, err := n.browser.Logs(jobs.WithOwner(n.t.Context(), client), o.Job.ID, "")
+				_, err := n.browser.Logs(rights.WithOwner(n.t.Context(), client), o.Job.ID, "")
 				n.mustBeLimit(err)
 			}
 		},

@@ -10,6 +10,8 @@ import (
 	"workmanager/ec2"
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/hashjobs"
 	"workmanager/node/service/programjobs"
@@ -30,7 +32,7 @@ type fixture struct {
 	queue *hashjobs.Queue
 	store *store.Store
 	dir   string
-	runs  jobs.FleetRuns
+	runs  registry.FleetRuns
 
 	limits jobs.Limits // of the store, from the next open
 
@@ -173,7 +175,7 @@ func TestLease_newJobWakesPollsForItsKindOrOwner(t *testing.T) {
 	got := make(chan jobs.ID, 3)
 	wait := func(owner, kind string) {
 		go func() {
-			l, err := f.Lease(jobs.WithView(t.Context(), owner), jobs.LeaseQuery{Kind: kind, Worker: owner + kind, Wait: jobs.MaxWait, TTL: time.Hour})
+			l, err := f.Lease(rights.WithView(t.Context(), owner), jobs.LeaseQuery{Kind: kind, Worker: owner + kind, Wait: jobs.MaxWait, TTL: time.Hour})
 			if err != nil || l == nil {
 				t.Errorf("%s, kind %q: %v, %v", owner, kind, l, err)
 				got <- jobs.ID{}
@@ -209,7 +211,7 @@ func TestOffers_renewalsKeepAWorkerPresent(t *testing.T) {
 	f := start(t)
 	j := f.submit(1, "anna", "k")
 	has := jobs.Needs{Cores: 4}
-	l, err := f.Lease(jobs.WithView(t.Context(), "anna"), jobs.LeaseQuery{Worker: "w", Has: has, TTL: 24 * time.Hour})
+	l, err := f.Lease(rights.WithView(t.Context(), "anna"), jobs.LeaseQuery{Worker: "w", Has: has, TTL: 24 * time.Hour})
 	if err != nil || l == nil {
 		t.Fatal(l, err)
 	}
@@ -230,7 +232,7 @@ func TestOffers_renewalsKeepAWorkerPresent(t *testing.T) {
 
 func TestBacklog_countsRegisteredKindsOnly(t *testing.T) {
 	f, ctx := start(t), t.Context()
-	_, _, err := f.AddProgram(ctx, jobs.Program{ID: jobs.ID{9}, Name: "k", Command: []string{"cat"}, Needs: jobs.Needs{Cores: 2}, Expect: time.Hour}, nil)
+	_, _, err := f.AddProgram(ctx, registry.Program{ID: jobs.ID{9}, Name: "k", Command: []string{"cat"}, Needs: jobs.Needs{Cores: 2}, Expect: time.Hour}, nil)
 	jobstest.Check(t, err)
 	for id, kind := range []string{"k", "k", "k", "not-registered"} {
 		f.submit(byte(id+1), "anna", kind)
@@ -240,17 +242,17 @@ func TestBacklog_countsRegisteredKindsOnly(t *testing.T) {
 	jobstest.Check(t, f.queue.Order(ctx, ec2.Orders{Drain: []string{"i-drains"}}))
 	jobstest.Check(t, f.queue.OrderQuarantine(ctx, "add", "i-wrong", "ops", "a test"))
 	for name, want := range map[string]bool{"i-drains": false, "i-wrong": false, "i-good": true} {
-		if l, err := f.Lease(jobs.WithEnrolled(ctx), jobs.LeaseQuery{Worker: name, TTL: time.Hour}); err != nil || (l != nil) != want {
+		if l, err := f.Lease(rights.WithEnrolled(ctx), jobs.LeaseQuery{Worker: name, TTL: time.Hour}); err != nil || (l != nil) != want {
 			t.Errorf("%s gets %v (%v)", name, l, err)
 		}
 	}
 	all, err := f.Backlog(ctx)
 	jobstest.Check(t, err)
-	if len(all) != 2 || all[1].Unserved != (jobs.UnservedJobs{Count: 1, Owner: "anna"}) || len(all[1].Queued) > 0 {
+	if len(all) != 2 || all[1].Unserved != (registry.UnservedJobs{Count: 1, Owner: "anna"}) || len(all[1].Queued) > 0 {
 		t.Fatalf("the backlog is %+v", all)
 	}
 	if all[0].Run != time.Hour || len(all[0].Running) != 1 || all[0].Running[0].Worker != "i-good" ||
-		len(all[0].Queued) != 1 || all[0].Queued[0] != (jobs.QueuedJobs{Needs: jobs.Needs{Cores: 2}, Count: 2}) {
+		len(all[0].Queued) != 1 || all[0].Queued[0] != (registry.QueuedJobs{Needs: jobs.Needs{Cores: 2}, Count: 2}) {
 		t.Errorf("the backlog is %+v", all)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/commit"
 )
@@ -82,7 +84,7 @@ func newWorkers(cfg *Config, catalog *Catalog, peer *peerView) *Workers {
 		now:          cfg.Now,
 		log:          cfg.Log,
 		minWorkers:   cfg.MinWorkers,
-		suspects:     suspectTable{chosen: suspectsByWorker{}, waits: map[jobs.Claim]suspectWait{}},
+		suspects:     suspectTable{chosen: suspectsByWorker{}, waits: map[replica.Claim]suspectWait{}},
 		localOffers:  map[workerKey]offer{},
 		lastActiveAt: map[string]time.Time{},
 		waiting:      map[string]int{},
@@ -109,10 +111,10 @@ type offer struct {
 
 // callerOf returns the name under which a request counts against a jobs.Quota.
 func callerOf(ctx context.Context) string {
-	if jobs.Enrolled(ctx) {
-		return "worker " + jobs.WorkerOf(ctx)
+	if rights.Enrolled(ctx) {
+		return "worker " + rights.WorkerOf(ctx)
 	}
-	return jobs.OwnerOf(ctx)
+	return rights.OwnerOf(ctx)
 }
 
 // accepts reports whether the worker asks for jobs of this kind and owner. Here and in other methods, the parameter

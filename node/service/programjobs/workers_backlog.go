@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store"
 )
 
@@ -15,11 +16,11 @@ const maxUnservedKinds = 32
 // backlogReader reads the backlog kind by kind.
 type backlogReader struct {
 	taskTable  *store.TaskTable
-	problem    func(*jobs.Program) string // see Catalog.HandlerProblem
-	programs   jobs.Programs
+	problem    func(*registry.Program) string // see Catalog.HandlerProblem
+	programs   registry.Programs
 	pauses     jobs.Pauses
 	limits     jobs.KindLimits
-	running    map[string][]jobs.RunningJob           // by kind
+	running    map[string][]registry.RunningJob       // by kind
 	owners     map[string]map[string]store.OwnerCount // by served kind, then by owner
 	requesters map[string][]workerKey                 // workers that request jobs, by kind; "" has those that accept any kind
 
@@ -27,7 +28,7 @@ type backlogReader struct {
 }
 
 // Backlog returns the work for the fleet by kind, and counts the due jobs that the fleet may not run.
-func (ws *Workers) Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error) {
+func (ws *Workers) Backlog(ctx context.Context) ([]registry.ProgramBacklog, error) {
 	if !ws.taskTable.HasProgramJobs() {
 		return nil, nil
 	}
@@ -37,7 +38,7 @@ func (ws *Workers) Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error) {
 		return nil, err
 	}
 
-	var all []jobs.ProgramBacklog
+	var all []registry.ProgramBacklog
 	for _, k := range ws.taskTable.Kinds() {
 		b, isListed, err := r.read(ctx, k)
 		if err != nil {
@@ -52,7 +53,7 @@ func (ws *Workers) Backlog(ctx context.Context) ([]jobs.ProgramBacklog, error) {
 }
 
 func (ws *Workers) newBacklogReader(ctx context.Context) (_ *backlogReader, err error) {
-	r := &backlogReader{taskTable: ws.taskTable, problem: ws.catalog.HandlerProblem, running: map[string][]jobs.RunningJob{}, requesters: map[string][]workerKey{}}
+	r := &backlogReader{taskTable: ws.taskTable, problem: ws.catalog.HandlerProblem, running: map[string][]registry.RunningJob{}, requesters: map[string][]workerKey{}}
 	if r.programs, err = ws.catalog.Programs(ctx); err != nil {
 		return nil, err
 	}
@@ -78,13 +79,13 @@ func (ws *Workers) newBacklogReader(ctx context.Context) (_ *backlogReader, err 
 	}
 
 	return r, r.taskTable.EachLease(ctx, func(kind, owner string, task *jobs.Task) {
-		r.running[kind] = append(r.running[kind], jobs.RunningJob{Needs: task.Needs, Worker: task.Worker, Since: task.Since, Owner: owner})
+		r.running[kind] = append(r.running[kind], registry.RunningJob{Needs: task.Needs, Worker: task.Worker, Since: task.Since, Owner: owner})
 	})
 }
 
 // read returns the backlog of a kind, and whether it must be reported to the fleet's scheduler.
-func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b jobs.ProgramBacklog, isListed bool, err error) {
-	b = jobs.ProgramBacklog{
+func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b registry.ProgramBacklog, isListed bool, err error) {
+	b = registry.ProgramBacklog{
 		Kind: k.Kind, Measured: k.Seconds > 0, Ended: k.Completed + k.Failed + k.Cancelled,
 		Running: r.running[k.Kind], Limit: r.limits.Of(k.Kind), Handler: r.programs.Serving(k.Kind),
 	}
@@ -96,21 +97,21 @@ func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b jobs.Prog
 	p := cmp.Or(b.Handler, r.programs.Find(k.Kind))
 	switch {
 	case p == nil:
-		b.Unserved, err = r.describeUnserved(ctx, k.Kind, due, jobs.UnservedNoProgram)
+		b.Unserved, err = r.describeUnserved(ctx, k.Kind, due, registry.UnservedNoProgram)
 	case r.pauses.Of(k.Kind) != nil:
-		b.Unserved, err = r.describeUnserved(ctx, k.Kind, due, jobs.UnservedPaused)
+		b.Unserved, err = r.describeUnserved(ctx, k.Kind, due, registry.UnservedPaused)
 	case b.Handler == nil:
 		isListed = true
 		b.Queued, err = r.taskTable.QueuedOf(ctx, k.Kind, "", due)
 	case r.problem(p) != "":
-		b.Unserved = jobs.UnservedJobs{Count: max(due, 0), Cause: jobs.UnservedProblem, Problem: r.problem(p)}
+		b.Unserved = registry.UnservedJobs{Count: max(due, 0), Cause: registry.UnservedProblem, Problem: r.problem(p)}
 	default:
 		isListed = true
 		err = r.readServed(ctx, &b, k, due)
 	}
 
-	p = cmp.Or(p, new(jobs.Program))
-	b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, jobs.DefaultExpect)
+	p = cmp.Or(p, new(registry.Program))
+	b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, registry.DefaultExpect)
 	for i := range b.Queued {
 		b.Queued[i].Needs = plannedNeeds(p, b.Queued[i].Needs)
 	}
@@ -123,7 +124,7 @@ func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b jobs.Prog
 
 // plannedNeeds returns what a job of a program occupies on a worker. A handler's job takes one slot, whatever
 // cores and memory it asks for.
-func plannedNeeds(p *jobs.Program, job jobs.Needs) jobs.Needs {
+func plannedNeeds(p *registry.Program, job jobs.Needs) jobs.Needs {
 	if p.HasHandlers() {
 		job.Cores, job.Memory = 0, 0
 	}
@@ -132,21 +133,21 @@ func plannedNeeds(p *jobs.Program, job jobs.Needs) jobs.Needs {
 
 // describeUnserved describes the due jobs of a kind for which the fleet launches no workers. Jobs that only their
 // submitter can run do not count as backlog.
-func (r *backlogReader) describeUnserved(ctx context.Context, kind string, due int64, cause jobs.UnservedCause) (jobs.UnservedJobs, error) {
+func (r *backlogReader) describeUnserved(ctx context.Context, kind string, due int64, cause registry.UnservedCause) (registry.UnservedJobs, error) {
 	if due <= 0 || r.unservedKinds == maxUnservedKinds {
-		return jobs.UnservedJobs{}, nil
+		return registry.UnservedJobs{}, nil
 	}
 	r.unservedKinds++
 	j, err := r.taskTable.AnyReady(ctx, kind)
 	if j == nil {
-		return jobs.UnservedJobs{}, err
+		return registry.UnservedJobs{}, err
 	}
-	return jobs.UnservedJobs{Count: due, Cause: cause, Owner: j.Owner}, nil
+	return registry.UnservedJobs{Count: due, Cause: cause, Owner: j.Owner}, nil
 }
 
 // readServed fills in b for a kind that a handler program serves. The waiting jobs of that program's client become
 // b.Queued, and those of other clients b.Unserved.
-func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, k jobs.KindCount, due int64) (err error) {
+func (r *backlogReader) readServed(ctx context.Context, b *registry.ProgramBacklog, k jobs.KindCount, due int64) (err error) {
 	client := b.Handler.As
 	waiting := map[string]int64{} // by owner, including delayed jobs
 	for owner, c := range r.owners[k.Kind] {
@@ -165,7 +166,7 @@ func (r *backlogReader) readServed(ctx context.Context, b *jobs.ProgramBacklog, 
 		due -= q.Count
 	}
 
-	others := jobs.UnservedJobs{Cause: jobs.UnservedOtherClient}
+	others := registry.UnservedJobs{Cause: registry.UnservedOtherClient}
 	for owner, n := range waiting {
 		if owner != client && n > 0 {
 			others.Count += n

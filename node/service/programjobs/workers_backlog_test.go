@@ -9,6 +9,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/programjobs"
 	"workmanager/node/service/programjobs/programjobstest"
@@ -21,7 +23,7 @@ func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
 	hasToken := true
 	f.close()
 	f.use(programjobstest.Open(t, f.dir, store.Options{Now: f.clock}, programjobs.Config{
-		FleetRuns: jobs.RunsHandlers, HasClient: func(string) bool { return hasToken },
+		FleetRuns: registry.RunsHandlers, HasClient: func(string) bool { return hasToken },
 	}))
 	submitted := 0
 	submit := func(n int, o jobs.Order) {
@@ -35,11 +37,11 @@ func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
 		jobstest.Check(t, err)
 	}
 	lease := func(owner string) *jobs.TaskLease {
-		l, err := f.Lease(jobs.WithView(ctx, owner), jobs.LeaseQuery{Kind: "k", Worker: owner + "-laptop", TTL: time.Hour})
+		l, err := f.Lease(rights.WithView(ctx, owner), jobs.LeaseQuery{Kind: "k", Worker: owner + "-laptop", TTL: time.Hour})
 		jobstest.Check(t, err)
 		return l
 	}
-	backlog := func() (b jobs.ProgramBacklog, queued int64) {
+	backlog := func() (b registry.ProgramBacklog, queued int64) {
 		all, err := f.Backlog(ctx)
 		if err != nil || len(all) != 1 {
 			t.Fatalf("Backlog() = %+v, %v", all, err)
@@ -50,11 +52,11 @@ func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
 		return all[0], queued
 	}
 	submit(5, jobs.Order{Owner: "web"})
-	if b, queued := backlog(); queued != 0 || b.Unserved != (jobs.UnservedJobs{Count: 5, Owner: "web"}) {
+	if b, queued := backlog(); queued != 0 || b.Unserved != (registry.UnservedJobs{Count: 5, Owner: "web"}) {
 		t.Errorf("without a program: %+v", b)
 	}
 
-	_, _, err := f.AddProgram(ctx, jobs.Program{ID: jobs.ID{9}, Name: "app", Command: []string{"true"}, Serves: []string{"k"}, As: "web"}, nil)
+	_, _, err := f.AddProgram(ctx, registry.Program{ID: jobs.ID{9}, Name: "app", Command: []string{"true"}, Serves: []string{"k"}, As: "web"}, nil)
 	jobstest.Check(t, err)
 	submit(7, jobs.Order{Owner: "anna"})
 	submit(2, jobs.Order{Owner: "web", RunAt: f.clock().Add(time.Hour)})
@@ -64,7 +66,7 @@ func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
 		lease(owner)
 	}
 	b, queued := backlog()
-	others := jobs.UnservedJobs{Count: 5, Cause: jobs.UnservedOtherClient, Owner: "anna"}
+	others := registry.UnservedJobs{Count: 5, Cause: registry.UnservedOtherClient, Owner: "anna"}
 	if queued != 3 || b.Ended != 1 || len(b.Running) != 2 || b.Unserved != others || !slices.Equal(b.Workers, []string{"web-laptop"}) {
 		t.Errorf("with a program: %+v", b)
 	}

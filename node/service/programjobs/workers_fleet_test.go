@@ -4,19 +4,20 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	peersync "workmanager/sync"
 )
 
 func TestFleet_newJobConsidersOneOfManyIdleWorkers(t *testing.T) {
-	f := startFleet(t, jobs.RunsHandlers)
+	f := startFleet(t, registry.RunsHandlers)
 	f.replicate(1, "app", "1", "web", "k")
 	_, workers := f.queue.Shared()
 	considered := &countingList{QuarantineList: workers.QuarantineList}
 	workers.QuarantineList = considered
 	p := f.polls()
-	p.ctx = jobs.WithView(jobs.WithFleetWorker(p.ctx, "any"), "web")
+	p.ctx = rights.WithView(rights.WithFleetWorker(p.ctx, "any"), "web")
 	p.start(slots(2000)...)
 	for id := range byte(3) {
 		considered.n.Store(0)
@@ -29,12 +30,12 @@ func TestFleet_newJobConsidersOneOfManyIdleWorkers(t *testing.T) {
 }
 
 func TestFleet_jobWaitsBrieflyForAnEarlierWorkerAtThePeer(t *testing.T) {
-	f := startFleet(t, jobs.RunsHandlers)
+	f := startFleet(t, registry.RunsHandlers)
 	f.replicate(1, "app", "1", "web", "k")
 	_, err := f.Exchange(t.Context(), peersync.Dispatch{VacantWorkers: map[string][]string{"k,web": {"earlier"}}})
 	jobstest.Check(t, err)
 	p := f.polls()
-	p.ctx = jobs.WithView(jobs.WithFleetWorker(p.ctx, "any"), "web")
+	p.ctx = rights.WithView(rights.WithFleetWorker(p.ctx, "any"), "web")
 	p.start(slots(1)...)
 	j := f.submit(1, "web", "k")
 	p.awaitIdle(1)

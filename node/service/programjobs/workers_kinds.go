@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store"
 )
 
@@ -102,7 +103,7 @@ type Census struct {
 	Limits  jobs.KindLimits
 
 	workers  *Workers
-	programs jobs.Programs
+	programs registry.Programs
 	kinds    []string // the kinds whose ready jobs are read
 
 	// The maps below are keyed by kind, so that the cost for one kind does not depend on the others.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // This file records how often each worker has failed in a row. workers_throttle.go acts on the records.
@@ -53,7 +54,7 @@ func (ws *Workers) recordOutcomes(ctx context.Context, reports []jobs.TaskReport
 		if o.Task.IsRun(last.Worker) { // the worker is the submitting "workmanager run", which chooses its own jobs
 			continue
 		}
-		if jobs.IsFleetWorker(ctx) {
+		if rights.IsFleetWorker(ctx) {
 			ws.recordFleetAttempt(&last, now)
 		}
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // This file reviews the records periodically. For a throttled worker it looks for a witness: another worker's success
@@ -52,7 +53,7 @@ func (ws *Workers) reviewRecords(ctx context.Context) error {
 }
 
 // beginReview deletes the old records, and returns a few streaks that lack a witness.
-func (ws *Workers) beginReview(programs jobs.Programs) map[recordKey]streak {
+func (ws *Workers) beginReview(programs registry.Programs) map[recordKey]streak {
 	now, due := ws.now(), map[recordKey]streak{}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

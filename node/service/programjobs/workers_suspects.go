@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 )
 
@@ -50,7 +51,7 @@ type suspectTable struct {
 	leased suspectsByWorker // as read from the store at readAt
 	readAt time.Time
 	chosen suspectsByWorker // chosen at this node within the last grantDelay
-	waits  map[jobs.Claim]suspectWait
+	waits  map[replica.Claim]suspectWait
 }
 
 // mustWait reports whether j is a suspect, and the worker has another.
@@ -136,7 +137,7 @@ func (s *suspectTable) setLeased(leased suspectsByWorker, now time.Time) {
 func (s *suspectTable) prune(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.waits, func(_ jobs.Claim, w suspectWait) bool { return now.Sub(w.last).Abs() > suspectWaitTTL })
+	maps.DeleteFunc(s.waits, func(_ replica.Claim, w suspectWait) bool { return now.Sub(w.last).Abs() > suspectWaitTTL })
 	for worker, held := range s.chosen {
 		maps.DeleteFunc(held, func(_ jobs.ID, h heldSuspect) bool { return now.Sub(h.since).Abs() >= grantDelay })
 		if len(held) == 0 {

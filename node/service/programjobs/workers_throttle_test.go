@@ -6,6 +6,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/registry"
 )
 
 // startThrottled returns a node with a backlog, at which worker bad has failed its jobs with the given report while worker
@@ -86,7 +87,7 @@ func TestThrottle_leavesOtherKindsAndOwnersAlone(t *testing.T) {
 }
 
 func TestThrottle_newVersionOfTheHandlersIsProbedAtOnce(t *testing.T) {
-	f := startFleet(t, jobs.RunsHandlers)
+	f := startFleet(t, registry.RunsHandlers)
 	f.replicate(1, "app", "1", "web", "k")
 	f.setAside("bad", "good")
 	f.submit(1, "", "k")

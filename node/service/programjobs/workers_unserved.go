@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store"
 )
 
@@ -31,9 +32,9 @@ type Service struct {
 // candidate is a worker that requests jobs of a kind.
 type candidate struct {
 	name      string
-	owner     string        // whose jobs it may lease; "" for everyone's
-	resources jobs.Needs    // zero fields mean no limit
-	program   *jobs.Program // a registered program whose needs add to a job's, or nil
+	owner     string            // whose jobs it may lease; "" for everyone's
+	resources jobs.Needs        // zero fields mean no limit
+	program   *registry.Program // a registered program whose needs add to a job's, or nil
 	source    candidateSource
 	isBusy    bool // runs one of the jobs
 }

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	peersync "workmanager/sync"
 	"workmanager/sync/wire"
@@ -104,7 +105,7 @@ type Answer struct {
 // Begin holds and returns undelivered results, oldest first; top is the maximum number. A key that was used before
 // gets the same results again.
 func (n *Node) Begin(ctx context.Context, top int, key string) (*Answer, error) {
-	owner := jobs.ViewOf(ctx) // the calling client, or "" for the jobs of all clients
+	owner := rights.ViewOf(ctx) // the calling client, or "" for the jobs of all clients
 	a := &Answer{n: n, hasKey: key != ""}
 	if key != "" {
 		known, err := n.Store.PullList(ctx, owner, key)

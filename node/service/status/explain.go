@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 	"workmanager/node/service/hashjobs"
 	"workmanager/web/api"
 )
@@ -38,7 +39,7 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 	}
 
 	if v.Kind != "" {
-		if jobs.OwnerOf(ctx) != "" {
+		if rights.OwnerOf(ctx) != "" {
 			st.Fleet = redactFleet(st.Fleet)
 		}
 		return e, r.explainTask(ctx, &e, v, &st)
@@ -57,7 +58,7 @@ func (r *Reader) Explain(ctx context.Context, id jobs.ID) (api.Explanation, erro
 		return e, nil
 	}
 
-	if jobs.OwnerOf(ctx) != "" { // clients see totals only
+	if rights.OwnerOf(ctx) != "" { // clients see totals only
 		st.Fleet, st.Forecast = redactFleet(st.Fleet), st.Plain
 		for i := range st.Audit.Quarantined {
 			st.Audit.Quarantined[i] = api.Quarantine{}

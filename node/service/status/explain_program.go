@@ -10,6 +10,8 @@ import (
 
 	"workmanager/ec2"
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/internal/shellwords"
 	"workmanager/web/api"
@@ -275,9 +277,9 @@ func describeTurn(ahead int64, kind string) string {
 
 // explainOtherClient explains a job whose kind a handler program serves for another client. Only operators see that
 // client's name.
-func explainOtherClient(ctx context.Context, e *api.Explanation, v *jobs.View, handler *jobs.Program) {
+func explainOtherClient(ctx context.Context, e *api.Explanation, v *jobs.View, handler *registry.Program) {
 	client := "another client"
-	if jobs.OwnerOf(ctx) == "" {
+	if rights.OwnerOf(ctx) == "" {
 		client = "client " + handler.As
 	}
 	e.Text = fmt.Sprintf("Waiting: the fleet runs only the %s jobs of %s.", v.Kind, client)
@@ -288,7 +290,7 @@ func explainOtherClient(ctx context.Context, e *api.Explanation, v *jobs.View, h
 // their names.
 func explainOtherOwners(ctx context.Context, e *api.Explanation, v *jobs.View, owners []string) {
 	e.Text = fmt.Sprintf("Waiting: the workers that offer %s use another client's token, so they may not lease this job.", v.Kind)
-	if jobs.OwnerOf(ctx) == "" {
+	if rights.OwnerOf(ctx) == "" {
 		owner := "an operator"
 		if v.Owner != "" {
 			owner = "client " + v.Owner
@@ -314,7 +316,7 @@ func (r *Reader) countJobsAhead(ctx context.Context, j jobs.Job, isRegistered bo
 		owner = ""
 	}
 	ahead, err = r.store.TaskTable.AheadOfTask(ctx, j, owner, maxQueuePosition)
-	if err != nil || owner != "" || jobs.ViewOf(ctx) == "" { // "": the caller may see every client's jobs
+	if err != nil || owner != "" || rights.ViewOf(ctx) == "" { // "": the caller may see every client's jobs
 		return ahead, ahead, err
 	}
 	visible, err = r.store.TaskTable.AheadOfTask(ctx, j, j.Owner, maxQueuePosition)

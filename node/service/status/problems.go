@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/command"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store"
 	"workmanager/node/internal/display"
 	"workmanager/node/service/keys"
@@ -190,8 +191,8 @@ func (l *problemList) checkValues(s *api.Status) {
 		p.Text = "ALARM: " + p.Text
 	}
 	for _, kind := range s.ProgramConflicts {
-		p := l.add("program_conflict", "'workmanager program ls' shows the version in effect", "ALARM: %s", jobs.DescribeConflict(kind))
-		p.Key, p.Brief = kind, "alarm: "+jobs.DescribeConflict(kind)
+		p := l.add("program_conflict", "'workmanager program ls' shows the version in effect", "ALARM: %s", registry.DescribeConflict(kind))
+		p.Key, p.Brief = kind, "alarm: "+registry.DescribeConflict(kind)
 	}
 
 	quarantined := s.Audit.Quarantined

@@ -11,6 +11,8 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 )
 
@@ -23,7 +25,7 @@ func (f *fixture) order(o jobs.Order) jobs.ID {
 }
 
 func (f *fixture) asClient(name string) context.Context {
-	return jobs.WithView(jobs.WithOwner(f.t.Context(), name), name)
+	return rights.WithView(rights.WithOwner(f.t.Context(), name), name)
 }
 
 func (f *fixture) status() api.Status { return jobstest.Must(f.Status(f.t.Context())) }
@@ -38,8 +40,8 @@ func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
 		"bob":            func(f *fixture) (context.Context, string) { return f.asClient("bob"), "gzip" },
 		"alice any kind": func(f *fixture) (context.Context, string) { return f.asClient("alice"), "" },
 		"another kind":   func(f *fixture) (context.Context, string) { return f.t.Context(), "zip" },
-		"enrolled":       func(f *fixture) (context.Context, string) { return jobs.WithEnrolled(f.t.Context()), "" },
-		"enrolled, gzip": func(f *fixture) (context.Context, string) { return jobs.WithEnrolled(f.t.Context()), "gzip" },
+		"enrolled":       func(f *fixture) (context.Context, string) { return rights.WithEnrolled(f.t.Context()), "" },
+		"enrolled, gzip": func(f *fixture) (context.Context, string) { return rights.WithEnrolled(f.t.Context()), "gzip" },
 	}
 	needs := []jobs.Needs{{}, {Cores: 3}, {Memory: 1<<30 + 1}, {Arch: "arm64"}, {Arch: jobs.NoArch}}
 	for _, programCores := range []int{0, 1, 3} { // 0: not registered
@@ -47,7 +49,7 @@ func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
 			t.Run(fmt.Sprint(name, programCores), func(t *testing.T) {
 				f := newFixture(t)
 				if programCores > 0 {
-					p := jobs.Program{ID: jobs.ID{99}, Name: "gzip", Command: []string{"cat"}, Needs: jobs.Needs{Cores: programCores}}
+					p := registry.Program{ID: jobs.ID{99}, Name: "gzip", Command: []string{"cat"}, Needs: jobs.Needs{Cores: programCores}}
 					_, _, err := f.tasks.Registrar.AddProgram(t.Context(), p, nil)
 					jobstest.Must(0, err)
 				}

@@ -15,6 +15,7 @@ import (
 	"workmanager/ec2"
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
+	"workmanager/jobs/registry"
 	"workmanager/jobs/store"
 	"workmanager/node/service/hashjobs"
 	"workmanager/node/service/keys"
@@ -54,7 +55,7 @@ type Config struct {
 	Fleet func(decisions int) api.FleetStatus
 	// Unfit returns why the fleet cannot run a job with the given needs, or "". handler is the program that
 	// serves the job's kind, or nil for a sandboxed program.
-	Unfit func(handler *jobs.Program, n jobs.Needs) string
+	Unfit func(handler *registry.Program, n jobs.Needs) string
 	// Stall returns why the fleet launches nothing for due jobs. It may be nil.
 	Stall func() ec2.Stall
 	// Kinds returns the counts of program jobs per kind, the name by which workers ask for jobs.

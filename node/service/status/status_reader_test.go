@@ -8,6 +8,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/programjobs"
 	"workmanager/node/service/programjobs/programjobstest"
@@ -36,7 +38,7 @@ func newFixtureWith(t *testing.T, opt store.Options) *fixture {
 	f.Reader = New(Config{
 		Store: n.Store.Parts,
 		Node:  "a", Now: now, Queue: n.Queue, Pair: n.Commit.Pair, Kinds: f.tasks.Workers.Kinds, Offers: f.tasks.Workers.Offers,
-		Fleet: func(int) api.FleetStatus { return f.fleet }, Unfit: func(*jobs.Program, jobs.Needs) string { return "" },
+		Fleet: func(int) api.FleetStatus { return f.fleet }, Unfit: func(*registry.Program, jobs.Needs) string { return "" },
 	})
 	return f
 }
@@ -132,7 +134,7 @@ func TestExplain_namesUnmetNeed(t *testing.T) {
 
 func TestStatus_hidesKindsAndSchedulerMessagesFromClients(t *testing.T) {
 	f := newFixture(t)
-	_, _, err := f.tasks.Registrar.AddProgram(t.Context(), jobs.Program{ID: jobs.ID{99}, Name: "secret", Command: []string{"cat"}}, nil)
+	_, _, err := f.tasks.Registrar.AddProgram(t.Context(), registry.Program{ID: jobs.ID{99}, Name: "secret", Command: []string{"cat"}}, nil)
 	jobstest.Must(0, err)
 	id := f.submit("secret", jobs.Needs{})
 	f.fleet = api.FleetStatus{Kind: "ec2", Max: 3, Decisions: []api.FleetDecision{{LastAt: f.now, Why: "account 1234", Held: "quota"}}}
@@ -140,7 +142,7 @@ func TestStatus_hidesKindsAndSchedulerMessagesFromClients(t *testing.T) {
 	wantText(t, st.Forecast.Text, "1 secret job queued")
 	wantText(t, st.Plain.Text, "1 program job queued")
 	f.expect(id, "account 1234")
-	if got := f.explain(jobs.WithOwner(t.Context(), "ci"), id); strings.Contains(got, "1234") || !strings.Contains(got, "limited to 0 workers") {
+	if got := f.explain(rights.WithOwner(t.Context(), "ci"), id); strings.Contains(got, "1234") || !strings.Contains(got, "limited to 0 workers") {
 		t.Errorf("a client sees %q, want the limit without the scheduler's message", got)
 	}
 }

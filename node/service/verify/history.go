@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/hash/hashlease"
+	"workmanager/jobs/quarantine"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 type result struct {
 	id                 jobs.ID
 	print              uint64            // keyed fingerprint of the value, for comparisons
-	displayFingerprint jobs.Print        // fingerprint for operators
+	displayFingerprint quarantine.Print  // fingerprint for operators
 	from               *hashlease.Origin // nil if the lease began at v1
 	worker             *workerRecord
 	number             int64 // position among the worker's results

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/quarantine"
 	"workmanager/jobs/store"
 	"workmanager/web/api"
 )
@@ -29,11 +30,11 @@ const (
 
 // durable is the state that survives a restart, plus the changes not yet saved. Verifier.mu guards it.
 type durable struct {
-	rows    map[jobs.Subject]jobs.Quarantine // includes lifted quarantines
-	list    []jobs.Quarantine                // sorted copy of rows; nil if out of date
-	sum     jobs.QuarantineSum               // checksum of list
-	lifted  chan struct{}                    // closed when a quarantine is lifted
-	unsaved map[jobs.Subject]struct{}        // keys of rows to write
+	rows    map[quarantine.Subject]quarantine.Record // includes lifted quarantines
+	list    []quarantine.Record                      // sorted copy of rows; nil if out of date
+	sum     quarantine.Sum                           // checksum of list
+	lifted  chan struct{}                            // closed when a quarantine is lifted
+	unsaved map[quarantine.Subject]struct{}          // keys of rows to write
 	marks   map[jobs.ID]mark
 	sweeps  sweeps
 	stored  int // the length of the stored list of jobs to recompute
@@ -54,9 +55,9 @@ const (
 )
 
 func (d *durable) init() {
-	d.rows, d.unsaved, d.marks = map[jobs.Subject]jobs.Quarantine{}, map[jobs.Subject]struct{}{}, map[jobs.ID]mark{}
-	d.lifted, d.list = make(chan struct{}), []jobs.Quarantine{}
-	d.sum = jobs.SumQuarantines(nil)
+	d.rows, d.unsaved, d.marks = map[quarantine.Subject]quarantine.Record{}, map[quarantine.Subject]struct{}{}, map[jobs.ID]mark{}
+	d.lifted, d.list = make(chan struct{}), []quarantine.Record{}
+	d.sum = quarantine.SumOf(nil)
 }
 
 // mark adds a job to the stored list on the next Save. The caller holds mu.
@@ -123,7 +124,7 @@ func (v *Verifier) takeChanges() (d store.Distrust) {
 			d.Doubts = append(d.Doubts, store.Doubt{ID: id, Disputed: m.kind == markDisputed, Since: m.since})
 		}
 	}
-	v.unsaved, v.marks = map[jobs.Subject]struct{}{}, map[jobs.ID]mark{}
+	v.unsaved, v.marks = map[quarantine.Subject]struct{}{}, map[jobs.ID]mark{}
 	return d
 }
 
@@ -147,7 +148,7 @@ func (v *Verifier) Restore(ctx context.Context) error {
 	v.mu.Lock()
 	for _, q := range rows {
 		v.rows[q.Subject], v.list = q, nil
-		if q.Barred && q.Subject == (jobs.Subject{Worker: v.node, Inside: true}) {
+		if q.Barred && q.Subject == (quarantine.Subject{Worker: v.node, Inside: true}) {
 			v.log.Error("this node's own worker is quarantined and computes nothing: check this machine, then run 'workmanager quarantine lift'", "worker", q.Worker, "reason", q.Reason, "since", q.Since)
 		}
 	}
@@ -191,7 +192,7 @@ func (v *Verifier) load(ctx context.Context) error {
 func (v *Verifier) Quarantined(w jobs.Worker) <-chan struct{} {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.rows[jobs.SubjectOf(w.Key())].Barred {
+	if v.rows[quarantine.SubjectOf(w.Key())].Barred {
 		return v.lifted
 	}
 	return nil
@@ -200,7 +201,7 @@ func (v *Verifier) Quarantined(w jobs.Worker) <-chan struct{} {
 func (v *Verifier) QuarantineReason(w jobs.Worker) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	q := v.rows[jobs.SubjectOf(w.Key())]
+	q := v.rows[quarantine.SubjectOf(w.Key())]
 	if !q.Barred {
 		return ""
 	}
@@ -209,8 +210,8 @@ func (v *Verifier) QuarantineReason(w jobs.Worker) string {
 
 // quarantine revokes a worker's leases, rolls its jobs back to progress reported by other workers,
 // and queues its recent results for recomputation. change holds the reason.
-func (v *Verifier) quarantine(key string, change jobs.Quarantine) {
-	s := jobs.SubjectOf(key)
+func (v *Verifier) quarantine(key string, change quarantine.Record) {
+	s := quarantine.SubjectOf(key)
 	v.mu.Lock()
 	if v.rows[s].Barred {
 		v.mu.Unlock()
@@ -224,12 +225,12 @@ func (v *Verifier) quarantine(key string, change jobs.Quarantine) {
 }
 
 // Merge merges and enforces quarantine rows. It returns the changed rows and the number of requeued jobs.
-func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, requeued int) {
-	var quarantined []jobs.Subject
+func (v *Verifier) Merge(rows ...quarantine.Record) (changed []quarantine.Record, requeued int) {
+	var quarantined []quarantine.Subject
 	v.mu.Lock()
 	for _, q := range rows {
 		was := v.rows[q.Subject]
-		now := jobs.MergeQuarantines(was, q)
+		now := quarantine.Merge(was, q)
 		if now == was {
 			continue
 		}
@@ -241,7 +242,7 @@ func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, re
 		}
 		if was.Barred && !now.Barred { // treat the worker as new, so that its first reports are checked
 			for key := range v.workers {
-				if jobs.SubjectOf(key) == q.Subject {
+				if quarantine.SubjectOf(key) == q.Subject {
 					v.dropWorker(key)
 				}
 			}
@@ -250,8 +251,8 @@ func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, re
 		}
 	}
 
-	for len(v.rows) > jobs.MaxQuarantines {
-		var first jobs.Quarantine
+	for len(v.rows) > quarantine.MaxRecords {
+		var first quarantine.Record
 		for _, q := range v.rows {
 			if first.Turn == 0 || first.Outlasts(q) > 0 {
 				first = q
@@ -275,8 +276,8 @@ func (v *Verifier) Merge(rows ...jobs.Quarantine) (changed []jobs.Quarantine, re
 
 // revoke ends the workers' leases, queues their results for recomputation and returns the
 // number of requeued jobs.
-func (v *Verifier) revoke(subjects []jobs.Subject) int {
-	match := func(key string) bool { return slices.Contains(subjects, jobs.SubjectOf(key)) }
+func (v *Verifier) revoke(subjects []quarantine.Subject) int {
+	match := func(key string) bool { return slices.Contains(subjects, quarantine.SubjectOf(key)) }
 	return v.host.Revoke(match, func() {
 		v.mu.Lock()
 		defer v.mu.Unlock()
@@ -284,19 +285,19 @@ func (v *Verifier) revoke(subjects []jobs.Subject) int {
 	})
 }
 
-func (v *Verifier) Quarantines() ([]jobs.Quarantine, jobs.QuarantineSum) {
+func (v *Verifier) Quarantines() ([]quarantine.Record, quarantine.Sum) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.list == nil {
-		v.list = slices.AppendSeq(make([]jobs.Quarantine, 0, len(v.rows)), maps.Values(v.rows))
-		slices.SortFunc(v.list, func(a, b jobs.Quarantine) int { return a.Subject.Compare(b.Subject) })
-		v.sum = jobs.SumQuarantines(v.list)
+		v.list = slices.AppendSeq(make([]quarantine.Record, 0, len(v.rows)), maps.Values(v.rows))
+		slices.SortFunc(v.list, func(a, b quarantine.Record) int { return a.Subject.Compare(b.Subject) })
+		v.sum = quarantine.SumOf(v.list)
 	}
 	return v.list, v.sum
 }
 
 // TakeQuarantines merges, enforces and commits the peer's rows. See sync.Quarantiner.
-func (v *Verifier) TakeQuarantines(ctx context.Context, rows []jobs.Quarantine) error {
+func (v *Verifier) TakeQuarantines(ctx context.Context, rows []quarantine.Record) error {
 	changed, requeued := v.Merge(rows...)
 	for _, c := range changed {
 		if c.Barred {
@@ -313,7 +314,7 @@ func (v *Verifier) TakeQuarantines(ctx context.Context, rows []jobs.Quarantine) 
 func (v *Verifier) QuarantineList(ctx context.Context) (api.QuarantineList, error) {
 	rows, _ := v.Quarantines()
 	rows = slices.Clone(rows)
-	slices.SortStableFunc(rows, func(a, b jobs.Quarantine) int {
+	slices.SortStableFunc(rows, func(a, b quarantine.Record) int {
 		switch {
 		case a.Barred != b.Barred && a.Barred:
 			return -1
@@ -341,24 +342,24 @@ func (v *Verifier) QuarantineList(ctx context.Context) (api.QuarantineList, erro
 // OrderQuarantine adds or lifts the quarantine of all remote workers with the given name, and of
 // the built-in worker of the node with that name. See server.Quarantine.
 func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason string) error {
-	if err := jobs.CheckWorker("query", worker); err != nil {
+	if err := quarantine.CheckWorker("query", worker); err != nil {
 		return err
 	}
 
 	barred := do == api.QuarantineAdd
-	subjects := []jobs.Subject{{Worker: worker}}
+	subjects := []quarantine.Subject{{Worker: worker}}
 	if !barred || worker == v.node || worker == v.peer.Peer().Node {
-		subjects = append(subjects, jobs.Subject{Worker: worker, Inside: true})
+		subjects = append(subjects, quarantine.Subject{Worker: worker, Inside: true})
 	}
 	if reason == "" {
 		reason = "ordered by an operator"
 	}
 
-	var rows []jobs.Quarantine
+	var rows []quarantine.Record
 	v.mu.Lock()
 	for _, s := range subjects {
 		if was := v.rows[s]; was.Barred != barred {
-			rows = append(rows, was.Next(jobs.Quarantine{Subject: s, Barred: barred, Since: v.now(), Node: v.node, By: by, Reason: reason}))
+			rows = append(rows, was.Next(quarantine.Record{Subject: s, Barred: barred, Since: v.now(), Node: v.node, By: by, Reason: reason}))
 		}
 	}
 	v.mu.Unlock()
@@ -387,14 +388,14 @@ func (v *Verifier) OrderQuarantine(ctx context.Context, do, worker, by, reason s
 }
 
 // commitAndMerge commits the rows of one order before it enforces them, so that an error changes nothing.
-func (v *Verifier) commitAndMerge(ctx context.Context, rows []jobs.Quarantine) (requeued int, err error) {
+func (v *Verifier) commitAndMerge(ctx context.Context, rows []quarantine.Record) (requeued int, err error) {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
 
 	d := store.Distrust{Quarantines: rows}
 	if rows[0].Barred {
 		match := func(key string) bool {
-			return slices.ContainsFunc(rows, func(q jobs.Quarantine) bool { return q.Subject == jobs.SubjectOf(key) })
+			return slices.ContainsFunc(rows, func(q quarantine.Record) bool { return q.Subject == quarantine.SubjectOf(key) })
 		}
 		v.mu.Lock()
 		d.Doubts = v.doubtsAbout(match, rows[0].Since)
@@ -407,7 +408,7 @@ func (v *Verifier) commitAndMerge(ctx context.Context, rows []jobs.Quarantine) (
 	return requeued, nil
 }
 
-func quarantineStatus(q jobs.Quarantine) api.Quarantine {
+func quarantineStatus(q quarantine.Record) api.Quarantine {
 	s := api.Quarantine{
 		Worker: q.Worker, Inside: q.Inside, State: api.StateQuarantined, Reason: q.Reason, At: q.Since.UTC(), Node: q.Node, By: q.By,
 		Done: q.Done, Said: q.Said.String(), Right: q.Right.String(),

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/quarantine"
 	"workmanager/jobs/store"
 )
 
@@ -89,7 +90,7 @@ func (v *Verifier) IsSweeping() bool {
 }
 
 // HasSwept reports whether this node has the quarantines with this checksum, and has swept its jobs since.
-func (v *Verifier) HasSwept(sum jobs.QuarantineSum) bool {
+func (v *Verifier) HasSwept(sum quarantine.Sum) bool {
 	_, own := v.Quarantines()
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -97,7 +98,7 @@ func (v *Verifier) HasSwept(sum jobs.QuarantineSum) bool {
 }
 
 // EndSweep records that the peer has swept its jobs too, unless the quarantines no longer have this checksum.
-func (v *Verifier) EndSweep(ctx context.Context, sum jobs.QuarantineSum) error {
+func (v *Verifier) EndSweep(ctx context.Context, sum quarantine.Sum) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
 	if !v.HasSwept(sum) {

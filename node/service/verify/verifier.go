@@ -14,6 +14,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hash/hashchain"
 	"workmanager/jobs/hash/hashlease"
+	"workmanager/jobs/quarantine"
 	"workmanager/jobs/store"
 	peersync "workmanager/sync"
 )
@@ -95,9 +96,9 @@ type alarm struct {
 type claim struct {
 	worker                   string
 	start, at                uint64
-	startFingerprint, result uint64     // fingerprints of the values at "start" and at "at"
-	displayFingerprint       jobs.Print // fingerprint of the result that is shown to operators
-	uncertain                bool       // the result is wrong, but the start value may have been wrong too
+	startFingerprint, result uint64           // fingerprints of the values at "start" and at "at"
+	displayFingerprint       quarantine.Print // fingerprint of the result that is shown to operators
+	uncertain                bool             // the result is wrong, but the start value may have been wrong too
 }
 
 // Host is the queue, which leases the jobs.
@@ -150,7 +151,7 @@ func (v *Verifier) claimOf(c hashlease.Claim) claim {
 	if c.Adopted { // the worker began the job elsewhere, perhaps not at Start
 		c.Start = jobs.Progress{} // unknown
 	}
-	return claim{worker: c.Worker, start: c.Start.Done, at: c.At.Done, startFingerprint: v.fingerprint(c.Start.Value), result: v.fingerprint(c.At.Value), displayFingerprint: jobs.PrintOf(c.At.Value)}
+	return claim{worker: c.Worker, start: c.Start.Done, at: c.At.Done, startFingerprint: v.fingerprint(c.Start.Value), result: v.fingerprint(c.At.Value), displayFingerprint: quarantine.PrintOf(c.At.Value)}
 }
 
 // Sample randomly selects a report for checking. The check covers the segment since the previous report,

@@ -16,6 +16,7 @@ import (
 	"workmanager/jobs/hash/hashlease"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/quarantine"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
 	peersync "workmanager/sync"
@@ -147,12 +148,12 @@ func TestVerifier_memoryIsBounded(t *testing.T) {
 		v.Completed(string(rune('a'+n%1000)), &jobs.Job{ID: id}, nil)
 		v.Completed("one", &jobs.Job{ID: id}, nil)
 		if n < 3000 {
-			v.quarantine(string(rune('a'+n))+"/1", jobs.Quarantine{ID: id, Reason: "x"})
+			v.quarantine(string(rune('a'+n))+"/1", quarantine.Record{ID: id, Reason: "x"})
 		}
 	}
 	st := v.Status()
 	if len(v.suspects) > maxSuspects || st.Disputed > maxDisputes || len(v.byJob) > maxSuspects+maxDisputes || len(st.Alarms) > maxAlarms ||
-		len(st.Quarantined) > maxListedQuarantines || len(v.rows) > jobs.MaxQuarantines || len(v.workers) > maxRecords {
+		len(st.Quarantined) > maxListedQuarantines || len(v.rows) > quarantine.MaxRecords || len(v.workers) > maxRecords {
 		t.Errorf("suspects %d, disputes %d, known %d, workers %d", len(v.suspects), st.Disputed, len(v.byJob), len(v.workers))
 	}
 	if st.Skipped == 0 {

@@ -8,6 +8,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/hash/hashchain"
 	"workmanager/jobs/hash/hashlease"
+	"workmanager/jobs/quarantine"
 	"workmanager/jobs/store"
 )
 
@@ -64,9 +65,9 @@ func (v *Verifier) worker(worker string) *workerRecord {
 func (v *Verifier) Completed(worker string, j *jobs.Job, from *hashlease.Origin) *store.Doubt {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.history.add(result{id: j.ID, print: v.fingerprint(j.Result), displayFingerprint: jobs.PrintOf(j.Result), from: from, worker: v.worker(worker)})
+	v.history.add(result{id: j.ID, print: v.fingerprint(j.Result), displayFingerprint: quarantine.PrintOf(j.Result), from: from, worker: v.worker(worker)})
 
-	isBarred := func(key string) bool { return v.rows[jobs.SubjectOf(key)].Barred }
+	isBarred := func(key string) bool { return v.rows[quarantine.SubjectOf(key)].Barred }
 	if hasContributed(worker, from, isBarred) || v.hasMissedSweep(j, from) {
 		d := store.Doubt{ID: j.ID, Since: v.lastQuarantine()}
 		v.queueDoubts(d)
@@ -93,7 +94,7 @@ func hasContributed(worker string, from *hashlease.Origin, match func(worker str
 
 // ValueClaims returns the claims that a worker makes by reporting the value of a job.
 func (v *Verifier) ValueClaims(worker string, r *jobs.Report, from *hashlease.Origin) []claim {
-	s := claim{worker: worker, start: 1, at: r.Iterations, result: v.fingerprint(r.Progress.Value), displayFingerprint: jobs.PrintOf(r.Progress.Value)}
+	s := claim{worker: worker, start: 1, at: r.Iterations, result: v.fingerprint(r.Progress.Value), displayFingerprint: quarantine.PrintOf(r.Progress.Value)}
 	return v.claimsFrom(s, from)
 }
 
@@ -178,9 +179,9 @@ func (v *Verifier) handleWrongClaim(c *check, s claim) {
 		v.selfCheck(id)
 		return
 	}
-	q := jobs.Quarantine{ID: id, Done: s.at, Said: s.displayFingerprint, Reason: fmt.Sprintf("it reported a wrong value for job %s", id)}
+	q := quarantine.Record{ID: id, Done: s.at, Said: s.displayFingerprint, Reason: fmt.Sprintf("it reported a wrong value for job %s", id)}
 	if i, ok := slices.BinarySearch(c.stops, s.at); ok {
-		q.Right = jobs.PrintOf(c.values[i])
+		q.Right = quarantine.PrintOf(c.values[i])
 	}
 	v.quarantine(s.worker, q)
 }
@@ -222,7 +223,7 @@ func (v *Verifier) selfCheck(id jobs.ID) {
 		v.log.Error("this node's own worker was wrong, but its kernels compute correctly now: watch this machine", "worker", v.node, "job", id)
 		return
 	}
-	v.quarantine(v.node, jobs.Quarantine{ID: id, Reason: "the kernels of this machine compute wrong values"})
+	v.quarantine(v.node, quarantine.Record{ID: id, Reason: "the kernels of this machine compute wrong values"})
 }
 
 const selfCheckIterations = 4096

@@ -14,6 +14,9 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/mutant"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	"workmanager/node/internal/hooks"
 	"workmanager/web/client"
 )
@@ -137,7 +140,7 @@ func (p *virtualPair) debounced(group string, delay time.Duration) jobs.Order {
 }
 
 func (n *virtualNode) addProgram(name, version string) (jobs.Durability, error) {
-	program := jobs.Program{ID: jobs.KeyID("", name, version), Name: name, Version: version, Command: []string{"cat"}}
+	program := registry.Program{ID: jobs.KeyID("", name, version), Name: name, Version: version, Command: []string{"cat"}}
 	_, d, err := n.tasks.Registrar.AddProgram(n.p.ctx, program, nil)
 	n.p.logf("add the program %s at %s: %+v, %v", program.Kind(), n, d, err)
 	return d, err
@@ -146,7 +149,7 @@ func (n *virtualNode) addProgram(name, version string) (jobs.Durability, error) 
 // hasProgram reports whether n's answer to a worker of the fleet is based on a copy that has NAME@VERSION.
 // Handler programs need keys, so the tests register sandboxed ones, which the answer itself omits.
 func (n *virtualNode) hasProgram(kind string) (bool, error) {
-	if _, err := n.tasks.Catalog.HandlerPrograms(jobs.WithFleetWorker(n.p.ctx, "w")); err != nil {
+	if _, err := n.tasks.Catalog.HandlerPrograms(rights.WithFleetWorker(n.p.ctx, "w")); err != nil {
 		return false, err
 	}
 	all, err := n.tasks.Catalog.Programs(n.p.ctx)
@@ -183,7 +186,7 @@ var behindScenarios = []scenario{
 		p.require(!p.x.isCancelled(older), "the running job was cancelled")
 		p.must(p.x.succeed(l))
 		p.y.runNext(member, newer)
-	}, mutants: []string{jobs.RuleAgreedJobKept}},
+	}, mutants: []string{mutant.RuleAgreedJobKept}},
 
 	{name: "a long catch-up leases no completed job", run: func(p *virtualPair) {
 		j := p.x.submitNew()
@@ -193,7 +196,7 @@ var behindScenarios = []scenario{
 		p.setLink(slowRate, 2)
 		p.y.start()
 		p.y.requireNoLease(j.kind, 13*time.Second, "the job has completed at its peer")
-	}, mutants: []string{jobs.RuleBehindAtStart}},
+	}, mutants: []string{mutant.RuleBehindAtStart}},
 
 	{name: "a last step waits for a member whose input takes minutes", run: func(p *virtualPair) {
 		group := p.newGroup()
@@ -223,7 +226,7 @@ var behindScenarios = []scenario{
 		p.settle()
 		isNamed, err = p.y.hasProgram("app@2")
 		p.require(!isNamed && err == nil, "after its catch-up, %s has app@2: %v, %v", p.y, isNamed, err)
-	}, mutants: []string{jobs.RuleBehindRefuses}},
+	}, mutants: []string{mutant.RuleBehindRefuses}},
 
 	{name: "a postponement during a catch-up is refused or holds", run: func(p *virtualPair) {
 		j := p.x.submitScheduled()
@@ -240,7 +243,7 @@ var behindScenarios = []scenario{
 		})
 		p.x.requireNoLease(j.kind, 8*time.Second, "the job was postponed with ack=both")
 		p.must(p.x.reschedule(j, 0, jobs.AckBoth))
-	}, mutants: []string{jobs.RuleBehindRefuses}},
+	}, mutants: []string{mutant.RuleBehindRefuses}},
 
 	{name: "a batch on a slow link is no partition", run: func(p *virtualPair) {
 		const fiveMbit = 5_000_000 / 8
@@ -268,7 +271,7 @@ var behindScenarios = []scenario{
 			n.peer.unblock()
 			n.runNext(first)
 		}
-	}, mutants: []string{jobs.RuleOrderAskedAgain}},
+	}, mutants: []string{mutant.RuleOrderAskedAgain}},
 
 	{name: "the loss of a disk leaves a unique job or its successor", run: func(p *virtualPair) {
 		group := p.newGroup()
@@ -281,7 +284,7 @@ var behindScenarios = []scenario{
 		p.settle()
 		p.require(!p.y.isCancelled(older), "the job was replaced by one whose input is lost")
 		p.must(p.y.succeed(p.y.leaseNext(older, 5*time.Second)))
-	}, mutants: []string{jobs.RuleSuccessorOnBoth}},
+	}, mutants: []string{mutant.RuleSuccessorOnBoth}},
 
 	{name: "a unique job is replaced once its successor is safe, or the node is alone", run: func(p *virtualPair) {
 		group := p.newGroup()
@@ -308,7 +311,7 @@ var behindScenarios = []scenario{
 		p.must(p.y.succeed(l))
 		p.y.runNext(second)
 		p.x.start()
-	}, mutants: []string{jobs.RuleHandOver}},
+	}, mutants: []string{mutant.RuleHandOver}},
 
 	{name: "a handover outlasts a session that leaves sync", run: func(p *virtualPair) {
 		group, first, second := p.orderedPair()
@@ -369,7 +372,7 @@ var moreBehindScenarios = []scenario{
 		p.settle()
 		p.require(!p.x.isCancelled(held), "a job that was ready at %s was cancelled", p.x)
 		p.y.runNext(held, newer)
-	}, mutants: []string{jobs.RuleParkedGroupKept}},
+	}, mutants: []string{mutant.RuleParkedGroupKept}},
 
 	{name: "a slow chunk does not make a node alone", run: func(p *virtualPair) {
 		group, first, second := p.orderedPair()
@@ -380,7 +383,7 @@ var moreBehindScenarios = []scenario{
 		p.y.requireNoLease(group, 9*time.Second, "its peer has leased a job of the group")
 		p.must(p.x.succeed(l))
 		p.y.runNext(second)
-	}, mutants: []string{jobs.RuleRowsAreFrames}},
+	}, mutants: []string{mutant.RuleRowsAreFrames}},
 
 	{name: "a claim that times out starts no job of a group", run: func(p *virtualPair) {
 		arbiter := p.x
@@ -402,7 +405,7 @@ var moreBehindScenarios = []scenario{
 		l := <-atArbiter
 		p.require(l != nil, "the arbiter did not lease the job")
 		p.must(arbiter.succeed(*l))
-	}, mutants: []string{jobs.RuleClaimAskedAgain}},
+	}, mutants: []string{mutant.RuleClaimAskedAgain}},
 
 	{name: "a shutdown does not turn both into local", run: func(p *virtualPair) {
 		p.setLink(slowRate, 2)
@@ -419,7 +422,7 @@ var moreBehindScenarios = []scenario{
 		j.id, j.isAccepted = v.ID, true
 		p.require(v.Durability.Both, "the submit was acknowledged as %+v", v.Durability)
 		p.x.replaceDisk()
-	}, mutants: []string{jobs.RuleHandOver}},
+	}, mutants: []string{mutant.RuleHandOver}},
 
 	{name: "a long catch-up expires no lease and denies no job", run: func(p *virtualPair) {
 		j := p.x.submitNew()
@@ -451,5 +454,5 @@ var moreBehindScenarios = []scenario{
 		p.setLink(0, 0)
 		p.settle()
 		p.y.runNext(member, last)
-	}, mutants: []string{jobs.RuleReasonHolds}},
+	}, mutants: []string{mutant.RuleReasonHolds}},
 }

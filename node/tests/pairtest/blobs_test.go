@@ -15,13 +15,15 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/mutant"
+	"workmanager/jobs/replica"
 )
 
 // scenario is a situation that random steps rarely reach. It starts on a settled pair.
 type scenario struct {
 	name string
 	run  func(*virtualPair)
-	// mutants are the replication rules (see jobs.Broken) without which the scenario must fail.
+	// mutants are the replication rules (see mutant.Broken) without which the scenario must fail.
 	mutants []string
 }
 
@@ -56,7 +58,7 @@ var blobScenarios = []scenario{
 		p.must(p.x.cancel(first))
 		p.must(p.x.submitUpload(second, upload))
 		p.checkFiles()
-	}, []string{jobs.RuleHoldThenLook}},
+	}, []string{mutant.RuleHoldThenLook}},
 
 	{"a crash before the commit keeps the input", func(p *virtualPair) {
 		j := p.x.submitNew()
@@ -66,7 +68,7 @@ var blobScenarios = []scenario{
 		_, err := os.Stat(p.x.blobPath(j.input))
 		p.require(err == nil, "%s has lost the input of an open job", p.x)
 		p.x.start()
-	}, []string{jobs.RuleRowThenUnlink}},
+	}, []string{mutant.RuleRowThenUnlink}},
 
 	{"a refused output leaves no file", func(p *virtualPair) {
 		j := p.x.submitNew()
@@ -74,7 +76,7 @@ var blobScenarios = []scenario{
 		p.must(p.x.cancel(j))
 		p.require(jobs.CodeOf(p.x.complete(j, ticket)) == jobs.CodeLeaseEnded, "a cancelled job took an output")
 		p.checkFiles()
-	}, []string{jobs.RuleUnlinkAtEnd}},
+	}, []string{mutant.RuleUnlinkAtEnd}},
 
 	{"a job is not on both nodes before its input", func(p *virtualPair) {
 		p.x.blockRequests(blobRoute)
@@ -84,7 +86,7 @@ var blobScenarios = []scenario{
 		p.require(p.y.lease(j, "w") == "", "%s leased a parked job", p.y)
 		p.must(p.x.cancel(j))
 		p.require(p.y.row(j).Rank == jobs.Cancelled, "the cancellation did not replace the parked version")
-	}, []string{jobs.RuleContentFirst, jobs.RuleLastOneCounts, jobs.RuleEffectIsTold, jobs.RuleOnlyEffectsAreTold, jobs.RuleParkedIsNotBoth}},
+	}, []string{mutant.RuleContentFirst, mutant.RuleLastOneCounts, mutant.RuleEffectIsTold, mutant.RuleOnlyEffectsAreTold, mutant.RuleParkedIsNotBoth}},
 
 	{"a parked version survives a restart", func(p *virtualPair) {
 		p.x.blockRequests(blobRoute)
@@ -93,7 +95,7 @@ var blobScenarios = []scenario{
 		p.x.blockRequests(feedRoute) // so that only the database of y can supply the version
 		p.y.restart()
 		p.require(p.y.store.Replica.Parked(j.id), "%s forgot the parked version of %s", p.y, j)
-	}, []string{jobs.RuleParkedIsDurable}},
+	}, []string{mutant.RuleParkedIsDurable}},
 
 	{"a start deletes stray files and fetches missing ones", func(p *virtualPair) {
 		j, stray := p.x.submitNew(), p.newBlob(largeBlob)
@@ -103,7 +105,7 @@ var blobScenarios = []scenario{
 		p.must(os.WriteFile(p.y.blobPath(stray), stray, 0o600))
 		p.y.start()
 		p.checkFiles()
-	}, []string{jobs.RuleCompareAtStart, jobs.RuleSweepAtStart}},
+	}, []string{mutant.RuleCompareAtStart, mutant.RuleSweepAtStart}},
 
 	{"a node that lost a file reads the feed again", func(p *virtualPair) {
 		j, twin := p.x.submitNew(), p.newJob()
@@ -117,7 +119,7 @@ var blobScenarios = []scenario{
 		p.x.unblock()
 		p.sleep(noticeTime) // not a minute, after which the first comparison repairs the row
 		p.require(p.y.row(j).Rank == jobs.Completed, "%s has forgotten that %s is completed", p.y, j)
-	}, []string{jobs.RuleReadAnew}},
+	}, []string{mutant.RuleReadAnew}},
 
 	{"a parked output keeps the input, and a purge drops both", func(p *virtualPair) {
 		j := p.x.submitNew()
@@ -128,7 +130,7 @@ var blobScenarios = []scenario{
 		p.must(p.y.purge(j))
 		p.require(!p.y.store.Replica.Parked(j.id), "a purged job is still parked")
 		p.checkFiles()
-	}, []string{jobs.RuleParkedFreesNone, jobs.RuleLookAgain, jobs.RuleUnlinkThenConfirm}},
+	}, []string{mutant.RuleParkedFreesNone, mutant.RuleLookAgain, mutant.RuleUnlinkThenConfirm}},
 
 	{"late rows and wrong bytes leave a parked version alone", func(p *virtualPair) {
 		j := p.x.submitNew()
@@ -146,10 +148,10 @@ var blobScenarios = []scenario{
 		p.must(err)
 		p.require(p.y.store.Replica.ParkedResult(j.id), "a late chunk replaced the parked version")
 
-		want := jobs.Want{ID: j.id, Sum: blobSum(j.output), Size: largeBlob}
-		_, err = p.y.store.Replica.Got(p.ctx, want, jobs.Offer{Body: io.NopCloser(bytes.NewReader(p.newBlob(largeBlob)))})
+		want := replica.Want{ID: j.id, Sum: blobSum(j.output), Size: largeBlob}
+		_, err = p.y.store.Replica.Got(p.ctx, want, replica.Offer{Body: io.NopCloser(bytes.NewReader(p.newBlob(largeBlob)))})
 		p.require(errors.Is(err, blobstore.ErrDamaged), "wrong bytes were not refused: %v", err)
-	}, []string{jobs.RuleDroppedTogether, jobs.RuleCopyParksNothing, jobs.RuleLateParksNothing, jobs.RuleCheckFetched}},
+	}, []string{mutant.RuleDroppedTogether, mutant.RuleCopyParksNothing, mutant.RuleLateParksNothing, mutant.RuleCheckFetched}},
 
 	{"a purge keeps the blob of another job", func(p *virtualPair) {
 		j, twin := p.x.submitNew(), p.newJob()
@@ -157,12 +159,12 @@ var blobScenarios = []scenario{
 		p.must(p.y.submit(twin))
 		p.must(p.x.purge(j))
 		p.checkFiles()
-	}, []string{jobs.RuleSharedStays}},
+	}, []string{mutant.RuleSharedStays}},
 
 	{"a blob that arrives after a purge is dropped", func(p *virtualPair) {
 		p.x.blockResponses(blobRoute)
 		p.must(p.x.purge(p.x.submitNew()))
-	}, []string{jobs.RuleOnlyWanted}},
+	}, []string{mutant.RuleOnlyWanted}},
 
 	{"a job that ends while its input is requested is not lost", func(p *virtualPair) {
 		p.x.blockRequests(blobRoute)
@@ -171,7 +173,7 @@ var blobScenarios = []scenario{
 		p.x.run(j)
 		p.x.unblockRequests(blobRoute)
 		p.require(!p.y.row(j).Missing, "%s shows a completed job as lost", p.y)
-	}, []string{jobs.RuleRowInAnswer}},
+	}, []string{mutant.RuleRowInAnswer}},
 
 	{"a late answer does not give up a newer version", func(p *virtualPair) {
 		p.x.blockRequests(blobRoute)
@@ -181,7 +183,7 @@ var blobScenarios = []scenario{
 		p.x.unblockRequests(blobRoute) // x answers that it has neither the blob nor the row
 		p.await("the job is lost", func() bool { return p.y.row(j).Missing })
 		p.must(p.x.submit(j))
-	}, []string{jobs.RuleLateAnswer}},
+	}, []string{mutant.RuleLateAnswer}},
 
 	{"a job whose input is lost fails, and the same submit opens it", func(p *virtualPair) {
 		p.x.blockRequests(blobRoute)
@@ -190,14 +192,14 @@ var blobScenarios = []scenario{
 		p.settle()
 		p.require(p.x.view(j).Missing, "%s is not shown as lost", j)
 		p.must(p.x.submit(j))
-	}, []string{jobs.RuleGiveUp, jobs.RuleMissingIsKnown}},
+	}, []string{mutant.RuleGiveUp, mutant.RuleMissingIsKnown}},
 
 	{"an expired output needs no file", func(p *virtualPair) {
 		j := p.x.submitNew()
 		p.x.blockRequests(blobRoute)
 		p.x.run(j)
 		p.must(p.x.dropOutput(j))
-	}, []string{jobs.RuleExpiredNamesNone}},
+	}, []string{mutant.RuleExpiredNamesNone}},
 
 	{"a new disk is not whole without the blobs", func(p *virtualPair) {
 		for _, old := range p.jobs { // j has to be the oldest parked job
@@ -212,7 +214,7 @@ var blobScenarios = []scenario{
 		p.require(!p.y.pair.HasCaughtUp(), "%s is whole without an input", p.y)
 		p.x.run(j)
 		p.require(!p.y.pair.HasCaughtUp(), "%s is whole with neither input nor output", p.y)
-	}, []string{jobs.RuleWholeWithContents, jobs.RuleParkedSince}},
+	}, []string{mutant.RuleWholeWithContents, mutant.RuleParkedSince}},
 
 	{"a results cursor does not pass a parked result", func(p *virtualPair) {
 		j := p.x.submitNew()
@@ -223,7 +225,7 @@ var blobScenarios = []scenario{
 		atX, err := p.x.queue.Results(p.ctx, jobs.ResultsQuery{Kind: j.kind, Limit: 10, After: atY.Cursor})
 		p.must(err)
 		p.require(hasResult(slices.Concat(atY.Results, atX.Results), j.id), "a client that changes nodes misses the result")
-	}, []string{jobs.RuleResultsWait}},
+	}, []string{mutant.RuleResultsWait}},
 
 	{"a damaged output is not served, and is fetched again", func(p *virtualPair) {
 		j := p.x.submitNew()
@@ -231,5 +233,5 @@ var blobScenarios = []scenario{
 		p.must(os.WriteFile(p.x.blobPath(j.output), p.newBlob(len(j.output)), 0o600))
 		p.must(os.Chtimes(p.x.blobPath(j.output), time.Time{}, time.Unix(1, 0))) // file times are coarse
 		p.checkOutput(j)
-	}, []string{jobs.RuleCheckOffered}},
+	}, []string{mutant.RuleCheckOffered}},
 }

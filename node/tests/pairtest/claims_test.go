@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/mutant"
+	"workmanager/jobs/replica"
 )
 
 func TestPrograms_claims(t *testing.T) {
@@ -41,7 +43,7 @@ var claimScenarios = []scenario{
 	{"only the first claim of an attempt passes", func(p *virtualPair) {
 		_, other := p.arbiter()
 		one, two := p.newJob().id, p.newJob().id
-		got := other.pair.Claim(p.ctx, []jobs.Claim{
+		got := other.pair.Claim(p.ctx, []replica.Claim{
 			{ID: one, Attempt: 2},
 			{ID: one, Attempt: 2},
 			{ID: one, Attempt: 1},
@@ -53,7 +55,7 @@ var claimScenarios = []scenario{
 		})
 		want := []bool{true, false, false, true, true, true, false, false}
 		p.require(slices.Equal(got, want), "the claims passed as %v, want %v", got, want)
-	}, []string{jobs.RuleClaimOnce}},
+	}, []string{mutant.RuleClaimOnce}},
 
 	{"a lease is exclusive before its row has arrived", func(p *virtualPair) {
 		for _, n := range p.nodes() {
@@ -65,7 +67,7 @@ var claimScenarios = []scenario{
 			}
 			p.settle()
 		}
-	}, []string{jobs.RuleClaimOnce, jobs.RuleClaimAtPeer}},
+	}, []string{mutant.RuleClaimOnce, mutant.RuleClaimAtPeer}},
 
 	{"concurrent workers at both nodes get each job once", func(p *virtualPair) {
 		for range 4 {
@@ -92,7 +94,7 @@ var claimScenarios = []scenario{
 	{"the claim of a node that crashed expires", func(p *virtualPair) {
 		arbiter, other := p.arbiter()
 		j := p.x.submitNew()
-		p.require(slices.Equal(other.pair.Claim(p.ctx, []jobs.Claim{{ID: j.id, Attempt: 1}}), []bool{true}), "the claim did not pass")
+		p.require(slices.Equal(other.pair.Claim(p.ctx, []replica.Claim{{ID: j.id, Attempt: 1}}), []bool{true}), "the claim did not pass")
 		other.crash()
 		p.require(arbiter.lease(j, "w") == "", "%s leased a claimed job", arbiter)
 		p.sleep(6 * time.Second)

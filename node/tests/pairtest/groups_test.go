@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/mutant"
 	"workmanager/jobs/space"
 )
 
@@ -107,7 +108,7 @@ var groupScenarios = []scenario{
 			p.settle()
 			n.peer.runNext(first, second) // sooner than a claim would expire
 		}
-	}, []string{jobs.RuleOrderAgreed}},
+	}, []string{mutant.RuleOrderAgreed}},
 
 	{"a slow clock does not move a job ahead", func(p *virtualPair) {
 		_, first, second := p.orderedPair()
@@ -116,7 +117,7 @@ var groupScenarios = []scenario{
 		p.y.submitMembers(smallBlob, second)
 		p.y.runNext(first, second)
 		p.x.skewClock(0)
-	}, []string{jobs.RulePlaceRaised}},
+	}, []string{mutant.RulePlaceRaised}},
 
 	{"a group waits for no timer, wherever its workers are", func(p *virtualPair) {
 		for _, at := range [][]*virtualNode{{p.x}, {p.y}, p.nodes()} {
@@ -170,7 +171,7 @@ var groupScenarios = []scenario{
 		p.y.leaseAll(group, time.Hour, 0)
 		p.x.runNext(member) // without the peer
 		p.y.runNext(last)
-	}, []string{jobs.RuleOrderAgreed}},
+	}, []string{mutant.RuleOrderAgreed}},
 
 	{"after a takeover the lease still holds the group", func(p *virtualPair) {
 		group, first, second := p.orderedPair()

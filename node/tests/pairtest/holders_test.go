@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 	"workmanager/web/api"
 )
 
@@ -16,7 +18,7 @@ import (
 func TestPrograms_eitherHolderOfOneAttemptDeliversItsOutput(t *testing.T) {
 	t.Parallel()
 	if err := runVirtualPair(t, 1, func(p *virtualPair) {
-		program := jobs.Program{ID: jobs.ID{0xff}, Name: "k", Version: "1", Command: []string{"cat"}}
+		program := registry.Program{ID: jobs.ID{0xff}, Name: "k", Version: "1", Command: []string{"cat"}}
 		registration, err := program.Order(nil)
 		p.must(err)
 		_, err = single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{registration}, jobs.AckDefault))
@@ -64,7 +66,7 @@ func (p *virtualPair) leaseAtBothNodes(count int) (leases []map[*virtualNode]str
 	p.sleep(3 * time.Second)
 	for _, n := range p.nodes() {
 		query := jobs.LeaseQuery{Worker: workerAt(n), TTL: time.Minute, Wait: time.Second, Max: count}
-		got, err := n.tasks.Dispatcher.LeaseMany(jobs.WithFleetWorker(p.ctx, workerAt(n)), query)
+		got, err := n.tasks.Dispatcher.LeaseMany(rights.WithFleetWorker(p.ctx, workerAt(n)), query)
 		p.require(len(got) == count, "got %d leases and %v, want %d", len(got), err, count)
 		for _, l := range got {
 			leases[l.Job.ID[1]][n] = l.Ticket
@@ -82,6 +84,6 @@ func (n *virtualNode) deliverAs(worker, ticket string) error {
 }
 
 func (n *virtualNode) reportAs(worker string, r jobs.TaskReport) error {
-	_, err := single(n.tasks.Dispatcher.Report(jobs.WithFleetWorker(n.p.ctx, worker), []jobs.TaskReport{r}))
+	_, err := single(n.tasks.Dispatcher.Report(rights.WithFleetWorker(n.p.ctx, worker), []jobs.TaskReport{r}))
 	return err
 }

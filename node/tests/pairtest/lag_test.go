@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/mutant"
 	peersync "workmanager/sync"
 )
 
@@ -40,7 +41,7 @@ var lagScenarios = []scenario{
 		p.require(isOpen(p.y.row(j)), "%s does not lag", p.y)
 		p.y.requireNoLease(j.kind, burstLag, "its peer has completed the job")
 		p.endLag()
-	}, []string{jobs.RuleLagDelaysTimers}},
+	}, []string{mutant.RuleLagDelaysTimers}},
 
 	{"a lease that is renewed at the peer does not expire", func(p *virtualPair) {
 		j := p.x.submitNew()
@@ -55,7 +56,7 @@ var lagScenarios = []scenario{
 		}
 		p.endLag()
 		p.must(p.x.complete(j, ticket))
-	}, []string{jobs.RuleLagDelaysTimers}},
+	}, []string{mutant.RuleLagDelaysTimers}},
 
 	{"a removed schedule does not fire", func(p *virtualPair) {
 		p.x.setMinutelyDueIn(burstLag / 2)
@@ -65,7 +66,7 @@ var lagScenarios = []scenario{
 		p.sleep(burstLag + 5*time.Second)
 		p.endLag()
 		p.require(p.y.store.Kind(minutelyKind).Queued == 0, "the schedule has fired")
-	}, []string{jobs.RuleLagDelaysTimers}},
+	}, []string{mutant.RuleLagDelaysTimers}},
 
 	{"lasting lag makes leases and slots 45 s late, and delays not at all", func(p *virtualPair) {
 		defer p.startGossip()()
@@ -87,7 +88,7 @@ var lagScenarios = []scenario{
 		p.require(p.y.task(abandoned.id).Phase == jobs.Ready, "the lease has not expired")
 		p.require(p.y.store.Kind(minutelyKind).Queued == 1, "the slot has not fired")
 		p.endLag()
-	}, []string{jobs.RuleLagDelaysTimers}},
+	}, []string{mutant.RuleLagDelaysTimers}},
 }
 
 // endLag checks that the lag has left both nodes current, and lets them catch up.

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/mutant"
+	"workmanager/jobs/replica"
+	"workmanager/jobs/rights"
 )
 
 // Guarantee: kind-limits.
@@ -93,11 +96,11 @@ func TestPrograms_servingClientUsesLeasesButReadsNoJobs(t *testing.T) {
 		_, err := single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{order}, jobs.AckDefault))
 		p.must(err)
 		ticket := p.x.leaseAll("mail", time.Hour, 1)[0].Ticket
-		mailer := jobs.WithView(jobs.WithOwner(p.ctx, "mailer"), "mailer")
-		_, err = p.y.tasks.Dispatcher.Renew(jobs.WithServedKinds(mailer, []string{"sms"}), ticket, time.Hour, -1)
+		mailer := rights.WithView(rights.WithOwner(p.ctx, "mailer"), "mailer")
+		_, err = p.y.tasks.Dispatcher.Renew(rights.WithServedKinds(mailer, []string{"sms"}), ticket, time.Hour, -1)
 		p.require(jobs.CodeOf(err) == jobs.CodeNotFound, "a renewal by a client that serves another kind returned %v", err)
 
-		mailer = jobs.WithServedKinds(mailer, []string{"mail"})
+		mailer = rights.WithServedKinds(mailer, []string{"mail"})
 		_, err = p.y.tasks.Dispatcher.LeaseJob(mailer, order.ID, "w", time.Hour)
 		p.require(jobs.CodeOf(err) == jobs.CodeNotFound, "LeaseJob returned %v", err)
 		_, err = p.y.tasks.Blobs.Input(mailer, order.ID)
@@ -120,7 +123,7 @@ var limitScenarios = []scenario{
 		for _, n := range p.nodes() {
 			for _, holder := range p.nodes() {
 				kind, ids := n.limitedKind(2, jobs.Rate{}, 1)
-				permits := []jobs.Permit{{ID: ids[0], Kind: kind, Attempt: 1}}
+				permits := []replica.Permit{{ID: ids[0], Kind: kind, Attempt: 1}}
 				_, err := holder.tasks.Dispatcher.Admit(p.ctx, permits, nil)
 				p.must(err)
 				n.leaseAll(kind, time.Hour, 0)
@@ -164,7 +167,7 @@ var limitScenarios = []scenario{
 				p.require(err == nil && out.Ticket == "", "a submission exceeded the limit: %v", err)
 			}
 		}
-	}, []string{jobs.RulePermitHoldsSlot, jobs.RulePermitHoldsStart, jobs.RulePermitAtPeer}},
+	}, []string{mutant.RulePermitHoldsSlot, mutant.RulePermitHoldsStart, mutant.RulePermitAtPeer}},
 
 	{"a late renewal revives a lease only if a slot is free", func(p *virtualPair) {
 		kind, ids := p.x.limitedKind(1, jobs.Rate{}, 2)
@@ -228,7 +231,7 @@ var limitScenarios = []scenario{
 			n.peer.start()
 			p.settle()
 		}
-	}, []string{jobs.RuleStartsSurvive}},
+	}, []string{mutant.RuleStartsSurvive}},
 }
 
 func TestPrograms_listOfKindsObeysLimitsAtBothNodes(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/mutant"
 )
 
 // livenessTimeout is the time within which one of the nodes must grant a ready job.
@@ -21,10 +22,10 @@ func TestPrograms_liveness(t *testing.T) { runOnNewPairs(t, livenessScenarios) }
 
 var livenessScenarios = []scenario{
 	oneWayCut.scenario(bothRestart),
-	gossipWithoutHTTP.scenario(bothRestart, jobs.RuleSilenceIsAlone),
+	gossipWithoutHTTP.scenario(bothRestart, mutant.RuleSilenceIsAlone),
 	refusingPeer.scenario(bothRestart),
 	missingBlobs.scenario(bothRestart),
-	steadyOverload.scenario(bothRestart, jobs.RuleFirstServes),
+	steadyOverload.scenario(bothRestart, mutant.RuleFirstServes),
 }
 
 func TestPrograms_livenessWithEachRestart(t *testing.T) {

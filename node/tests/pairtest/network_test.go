@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/sync/gossip"
 	"workmanager/sync/wire"
 )
@@ -201,7 +202,7 @@ func (n *virtualNode) serveClaim(api http.Handler, w http.ResponseWriter, r *htt
 	if http.NewResponseController(w).Flush() != nil || answer.Code != http.StatusOK {
 		return
 	}
-	var call struct{ Claims []jobs.Claim }
+	var call struct{ Claims []replica.Claim }
 	if err := json.Unmarshal(body.Bytes(), &call); err != nil {
 		return
 	}

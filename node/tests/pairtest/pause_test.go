@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/mutant"
 	peersync "workmanager/sync"
 )
 
@@ -88,7 +89,7 @@ var pauseScenarios = []scenario{
 
 		p.settle()
 		p.must(other.complete(j, ticket))
-	}, mutants: []string{jobs.RulePausedIsBehind}},
+	}, mutants: []string{mutant.RulePausedIsBehind}},
 
 	{name: "a node that keeps pausing notices a dead peer", run: func(p *virtualPair) {
 		j := p.x.submitNew()
@@ -101,13 +102,13 @@ var pauseScenarios = []scenario{
 		p.require(p.x.pair.State() == peersync.StateAlone, "%s is %s after 2.4 s of silence", p.x, p.x.pair.State())
 		p.x.run(j)
 		p.y.start()
-	}, mutants: []string{jobs.RulePausePostpones}},
+	}, mutants: []string{mutant.RulePausePostpones}},
 
 	{name: "a node that keeps pausing expires a lease", run: func(p *virtualPair) {
 		p.y.crash()
 		p.x.requireExpiryBetweenPauses(1300*time.Millisecond, 0)
 		p.y.start()
-	}, mutants: []string{jobs.RulePausePostpones}},
+	}, mutants: []string{mutant.RulePausePostpones}},
 
 	{name: "a node that is alone since its start expires a lease between long pauses", run: func(p *virtualPair) {
 		p.y.crash()

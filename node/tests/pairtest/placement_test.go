@@ -12,6 +12,8 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
+	"workmanager/jobs/rights"
 )
 
 // placementCase is a stream of jobs, submitted at random nodes, for four workers that start at alternating nodes.
@@ -79,7 +81,7 @@ func (c *placementCase) run(t *testing.T, p *virtualPair) {
 		_, err := single(pick(p.rng, p.nodes()...).tasks.Dispatcher.Submit(p.ctx, []jobs.Order{o}, jobs.AckDefault))
 		p.must(err)
 	}
-	program := jobs.Program{ID: jobs.ID{0xff}, Name: "k", Version: "1", Command: []string{"cat"}}
+	program := registry.Program{ID: jobs.ID{0xff}, Name: "k", Version: "1", Command: []string{"cat"}}
 	registration, err := program.Order(nil)
 	p.must(err)
 	submit(registration)
@@ -134,9 +136,9 @@ func (c *placementCase) run(t *testing.T, p *virtualPair) {
 func (c *placementCase) work(ctx context.Context, p *virtualPair, index int) {
 	name := fmt.Sprint("w", index)
 	if c.isOutside {
-		ctx = jobs.WithWorker(ctx, name)
+		ctx = rights.WithWorker(ctx, name)
 	} else {
-		ctx = jobs.WithFleetWorker(ctx, name)
+		ctx = rights.WithFleetWorker(ctx, name)
 	}
 	busy := make(chan struct{}, placementSlots)
 	var running sync.WaitGroup

@@ -13,21 +13,9 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/mutant"
 	peersync "workmanager/sync"
 	"workmanager/web/api"
-)
-
-// The rules of jobs/rulenames.go that have no constant there.
-const (
-	ruleFinishBeforeStop     = "R1"
-	ruleNoPullDuringStop     = "R1b"
-	ruleNoHoldDuringStop     = "R1c"
-	ruleNoLeaseAfterHandOver = "R1d"
-	ruleHandOverAwaitsLease  = "R1e"
-	ruleRejoin               = "R2"
-	ruleEchoAfterDecisions   = "R2b"
-	ruleRejoiningKeepsJobs   = "R2c"
-	ruleWithholdAfterPause   = "R3"
 )
 
 // Guarantee: restarts.
@@ -39,19 +27,19 @@ func TestRestarts(t *testing.T) {
 var restartScenarios = []scenario{
 	{name: "a shutdown waits for its open pull", run: func(p *virtualPair) {
 		p.x.stopDuringPullAt(p.x)
-	}, mutants: []string{ruleFinishBeforeStop}},
+	}, mutants: []string{mutant.RuleFinishBeforeStop}},
 
 	{name: "a shutdown waits for the peer's pull of its results", run: func(p *virtualPair) {
 		p.x.stopDuringPullAt(p.y)
-	}, mutants: []string{ruleFinishBeforeStop}},
+	}, mutants: []string{mutant.RuleFinishBeforeStop}},
 
 	{name: "a node that hands over begins no pull", run: func(p *virtualPair) {
 		p.x.pullDuringHandOverAt(p.x)
-	}, mutants: []string{ruleNoPullDuringStop}},
+	}, mutants: []string{mutant.RuleNoPullDuringStop}},
 
 	{name: "a node that hands over reserves no result for the peer's pull", run: func(p *virtualPair) {
 		p.x.pullDuringHandOverAt(p.y)
-	}, mutants: []string{ruleNoHoldDuringStop}},
+	}, mutants: []string{mutant.RuleNoHoldDuringStop}},
 
 	{name: "a claim that is answered after the hand-over gives no lease", run: func(p *virtualPair) {
 		arbiter, other := p.arbiter()
@@ -59,7 +47,7 @@ var restartScenarios = []scenario{
 		p.settle()
 		arbiter.blockResponses(claimRoute)
 		other.stopDuringLease(j, arbiter.unblock)
-	}, mutants: []string{ruleNoLeaseAfterHandOver}},
+	}, mutants: []string{mutant.RuleNoLeaseAfterHandOver}},
 
 	{name: "a hand-over waits for the slow commit of a lease", run: func(p *virtualPair) {
 		arbiter, _ := p.arbiter()
@@ -67,7 +55,7 @@ var restartScenarios = []scenario{
 		p.settle()
 		isLeased := arbiter.stopDuringLease(j, arbiter.holdCommit())
 		p.require(isLeased, "%s has not answered the lease", arbiter)
-	}, mutants: []string{ruleHandOverAwaitsLease}},
+	}, mutants: []string{mutant.RuleHandOverAwaitsLease}},
 
 	{name: "a shutdown abandons no claim", run: func(p *virtualPair) {
 		arbiter, other := p.arbiter()
@@ -82,7 +70,7 @@ var restartScenarios = []scenario{
 		p.require(arbiter.lease(j, "second") == "", "both nodes leased %s", j)
 		p.must(arbiter.complete(j, ticket))
 		other.start()
-	}, mutants: []string{ruleFinishBeforeStop}},
+	}, mutants: []string{mutant.RuleFinishBeforeStop}},
 
 	{name: "a claim serves again after a job at the returning arbiter has overtaken it", run: func(p *virtualPair) {
 		arbiter, other := p.arbiter()
@@ -132,11 +120,11 @@ var restartScenarios = []scenario{
 			p.sleep(time.Second)
 			n.start()
 		})
-	}, mutants: []string{ruleRejoin}},
+	}, mutants: []string{mutant.RuleRejoin}},
 
 	{name: "a paused node leases nothing until its peer has heard from it", run: func(p *virtualPair) {
 		p.returnUnheard(func(n *virtualNode) { n.standStill(time.Second) })
-	}, mutants: []string{ruleRejoin}},
+	}, mutants: []string{mutant.RuleRejoin}},
 
 	{name: "a link that works one way keeps a node behind for 2 s", run: func(p *virtualPair) {
 		p.x.shutDown()
@@ -169,7 +157,7 @@ var restartScenarios = []scenario{
 		p.x.start()
 		p.sleep(500 * time.Millisecond)
 		p.require(len(p.x.consume(1, "second")) == 0, "the result was delivered twice")
-	}, mutants: []string{ruleRejoin, ruleEchoAfterDecisions}},
+	}, mutants: []string{mutant.RuleRejoin, mutant.RuleEchoAfterDecisions}},
 
 	{name: "a job that is submitted at a rejoining node keeps its home", run: func(p *virtualPair) {
 		p.x.shutDown()
@@ -182,7 +170,7 @@ var restartScenarios = []scenario{
 		id := p.x.enqueueChain(2, 0, 0)
 		p.await("x is current", func() bool { return p.x.pair.Behind() == nil })
 		p.require(p.y.chain(id).Home == p.x.String(), "%s has taken over the job", p.y)
-	}, mutants: []string{ruleRejoiningKeepsJobs}},
+	}, mutants: []string{mutant.RuleRejoiningKeepsJobs}},
 
 	{name: "a result with two homes is in a response once", run: func(p *virtualPair) {
 		id := p.x.enqueueChain(2, 0, 0)
@@ -210,7 +198,7 @@ var restartScenarios = []scenario{
 			wake := arbiter.holdCommit()
 			p.supersedeDuringPause(j, arbiter.leaseInBackground(j.kind), wake, isCompleted)
 		}
-	}, mutants: []string{ruleWithholdAfterPause}},
+	}, mutants: []string{mutant.RuleWithholdAfterPause}},
 
 	{name: "a hand-off that the peer has superseded during a pause is withheld", run: func(p *virtualPair) {
 		arbiter, other := p.arbiter()
@@ -227,7 +215,7 @@ var restartScenarios = []scenario{
 			_, _ = other.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{order}, jobs.AckLocal)
 		})
 		p.supersedeDuringPause(j, leased, wake, false)
-	}, mutants: []string{ruleWithholdAfterPause}},
+	}, mutants: []string{mutant.RuleWithholdAfterPause}},
 
 	{name: "a submitter's lease that the peer has superseded during a pause is withheld", run: func(p *virtualPair) {
 		arbiter, _ := p.arbiter()
@@ -241,7 +229,7 @@ var restartScenarios = []scenario{
 		})
 		p.sleep(time.Millisecond)
 		p.supersedeDuringPause(j, leased, wake, false)
-	}, mutants: []string{ruleWithholdAfterPause}},
+	}, mutants: []string{mutant.RuleWithholdAfterPause}},
 
 	{name: "any other lease is answered after a pause", run: func(p *virtualPair) {
 		for _, n := range p.nodes() {

@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/cron"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/registry"
 )
 
 // Guarantee: cron.
@@ -168,7 +169,7 @@ func (n *virtualNode) putSchedule(name string, spec cron.Spec) {
 }
 
 func (n *virtualNode) addReportVersion(version string) {
-	program := jobs.Program{ID: jobs.KeyID("", "report", version), Name: "report", Version: version, Command: []string{"true"}}
+	program := registry.Program{ID: jobs.KeyID("", "report", version), Name: "report", Version: version, Command: []string{"true"}}
 	_, _, err := n.tasks.Registrar.AddProgram(n.p.ctx, program, nil)
 	n.p.must(err)
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/store"
 	"workmanager/node/service/status"
 )
@@ -75,7 +75,7 @@ func TestProblems_bothNodesNameASlowDisk(t *testing.T) {
 			for range 8 {
 				p.must(p.y.store.Leases.SaveStarts(p.ctx, "k", func() store.SavedStarts { // the writer calls it
 					time.Sleep(500 * time.Millisecond)
-					return store.SavedStarts{At: time.Now(), Starts: make([]jobs.Starts, 1)}
+					return store.SavedStarts{At: time.Now(), Starts: make([]replica.Starts, 1)}
 				}))
 			}
 			p.sleep(2 * time.Second)

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/mutant"
 	peersync "workmanager/sync"
 )
 
@@ -58,7 +59,7 @@ var slowScenarios = []scenario{
 		})
 		p.require(time.Since(start) > 2*time.Second, "the catch-up took only %v: the reads were not slow", time.Since(start))
 		p.x.setReadDelay(0)
-	}, mutants: []string{jobs.RuleFramesWhileReading}},
+	}, mutants: []string{mutant.RuleFramesWhileReading}},
 
 	{name: "an empty node gets rows from a slow disk every few seconds", run: func(p *virtualPair) {
 		p.must(p.x.submitBacklog(40))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/mutant"
 )
 
 // This file tests jobs.Task.Started, by which a worker learns that an earlier attempt has started its job.
@@ -175,7 +176,7 @@ var startScenarios = []scenario{
 		p.x.wantReport(jobs.TaskReport{Ticket: first, Back: true}, "")
 		p.finishCopy("twice")
 	}},
-	{name: "a start outlasts the renewals that its node had not read", mutants: []string{jobs.RuleStartIsMerged}, run: func(p *virtualPair) {
+	{name: "a start outlasts the renewals that its node had not read", mutants: []string{mutant.RuleStartIsMerged}, run: func(p *virtualPair) {
 		for _, readsFirst := range p.nodes() {
 			key := "renewed-" + readsFirst.String()
 			p.must(p.x.submitCopy(key, p.newBlob(4)))
@@ -207,7 +208,7 @@ var startScenarios = []scenario{
 			p.finishCopy(key)
 		}
 	}},
-	{name: "a node that is behind refuses a start, and keeps the one it had not read", mutants: []string{jobs.RuleStartNeedsCurrentRow}, run: func(p *virtualPair) {
+	{name: "a node that is behind refuses a start, and keeps the one it had not read", mutants: []string{mutant.RuleStartNeedsCurrentRow}, run: func(p *virtualPair) {
 		p.must(p.x.submitCopy("behind", p.newBlob(4)))
 		var second string
 		p.restartBehind(func() {

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/mutant"
+	"workmanager/jobs/replica"
 )
 
-// limitWorld simulates two nodes that lease the jobs of one limited kind through the real jobs.Limiter.
+// limitWorld simulates two nodes that lease the jobs of one limited kind through the real replica.Limiter.
 // Replication lags, messages are delayed or lost, and nodes crash. Node 0 is the arbiter, whose permit is requested first.
 type limitWorld struct {
 	cfg       Config
@@ -33,21 +35,21 @@ type limitEvent struct {
 }
 
 type limitNode struct {
-	limiter *jobs.Limiter // nil while the node is down
+	limiter *replica.Limiter // nil while the node is down
 
 	// The following fields model the disk, and survive a crash.
 	rows       map[jobs.ID]jobs.Phase
-	leased     int           // rows in the phase Leased
-	checkpoint []jobs.Starts // the limiter's history of starts, saved at savedAt
+	leased     int              // rows in the phase Leased
+	checkpoint []replica.Starts // the limiter's history of starts, saved at savedAt
 	savedAt    time.Time
 }
 
 // limitAttempt is a request for a lease, and its outcome.
 type limitAttempt struct {
-	permit       jobs.Permit
+	permit       replica.Permit
 	node         int
-	origin       *jobs.Limiter // the node's limiter at the time of the request; if it has changed, the node has crashed
-	isUnilateral bool          // a fault kept the peer from taking part in the decision on the permit
+	origin       *replica.Limiter // the node's limiter at the time of the request; if it has changed, the node has crashed
+	isUnilateral bool             // a fault kept the peer from taking part in the decision on the permit
 	start        time.Time
 	isEnded      bool
 }
@@ -67,7 +69,7 @@ func runLimits(c Config) (int, *Violation) {
 		w.limit.Rate = jobs.Rate{Count: 1 + w.rng.IntN(20), Per: 100 * time.Millisecond << w.rng.IntN(8)}
 	}
 	for i := range w.nodes {
-		w.nodes[i] = &limitNode{limiter: &jobs.Limiter{Limit: w.limit}, rows: map[jobs.ID]jobs.Phase{}}
+		w.nodes[i] = &limitNode{limiter: &replica.Limiter{Limit: w.limit}, rows: map[jobs.ID]jobs.Phase{}}
 	}
 	for ; w.step < c.Steps && w.violation == nil; w.step++ {
 		w.advance(w.randomDelay(maxMessageDelay))
@@ -110,7 +112,7 @@ func (w *limitWorld) isLost() bool { return w.rng.Float64() < w.faultRate }
 // request obtains a permit from the arbiter and then from the other node, and leases a job at node i.
 func (w *limitWorld) request(i int) {
 	w.lastID++
-	a := &limitAttempt{permit: jobs.Permit{Attempt: 1}, node: i, origin: w.nodes[i].limiter}
+	a := &limitAttempt{permit: replica.Permit{Attempt: 1}, node: i, origin: w.nodes[i].limiter}
 	binary.BigEndian.PutUint64(a.permit.ID[:], w.lastID)
 	w.requestPermit(a, 0, func() {}, func() {
 		w.requestPermit(a, 1, func() { w.release(a, 0) }, func() {
@@ -137,7 +139,7 @@ func (w *limitWorld) requestPermit(a *limitAttempt, i int, refused, admitted fun
 		switch {
 		case !isOwn && isUnreachable():
 			a.isUnilateral = true
-		case !isOwn && jobs.Broken(jobs.RulePermitAtPeer):
+		case !isOwn && mutant.Broken(mutant.RulePermitAtPeer):
 		case !w.admit(a.permit, i, isOwn):
 			next = refused
 		}
@@ -152,10 +154,10 @@ func (w *limitWorld) requestPermit(a *limitAttempt, i int, refused, admitted fun
 	})
 }
 
-func (w *limitWorld) admit(p jobs.Permit, i int, isOwn bool) bool {
+func (w *limitWorld) admit(p replica.Permit, i int, isOwn bool) bool {
 	n := w.nodes[i]
 	n.limiter.Sweep(w.now)
-	if n.limiter.Admit(p, isOwn, n.leased, w.now) != jobs.Admitted {
+	if n.limiter.Admit(p, isOwn, n.leased, w.now) != replica.Admitted {
 		return false
 	}
 	n.checkpoint, n.savedAt = n.limiter.Checkpoint(w.now), w.now
@@ -229,7 +231,7 @@ func (w *limitWorld) crash(i int) {
 	n := w.nodes[i]
 	n.limiter = nil
 	w.after(minDowntime+w.randomDelay(minDowntime), func() {
-		n.limiter = &jobs.Limiter{Limit: w.limit}
+		n.limiter = &replica.Limiter{Limit: w.limit}
 		n.limiter.Learn(n.checkpoint, w.now.Sub(n.savedAt), w.now)
 		if w.nodes[1-i].limiter == nil {
 			return

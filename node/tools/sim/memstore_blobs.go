@@ -12,19 +12,21 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/blobstore"
+	"workmanager/jobs/mutant"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/space"
 	"workmanager/jobs/store"
 )
 
 // This file implements the blobs of memStore, which parks versions as jobs/store/replica_parked.go does.
-// jobs.Broken is true only in a mutation test, which disables the named replication rule.
+// mutant.Broken is true only in a mutation test, which disables the named replication rule.
 
 // parkedRow is a version of a job waiting for a missing blob: either the peer's latest version, or
 // a local row whose file was lost.
 type parkedRow struct {
-	row   jobs.Row     // its LSeq is the position in the peer's feed
-	first jobs.Parking // what memStore.Parking reports while this is the oldest parked version
-	boot  jobs.ID      // the peer's boot when it sent the version; zero for a local row
+	row   jobs.Row        // its LSeq is the position in the peer's feed
+	first replica.Parking // what memStore.Parking reports while this is the oldest parked version
+	boot  jobs.ID         // the peer's boot when it sent the version; zero for a local row
 }
 
 // blobState is memStore's volatile state for blobs.
@@ -56,16 +58,16 @@ func (s *memStore) updateRefs(old, now *memRow) {
 		for _, c := range w.Contents() {
 			s.refs[c.Sum]--
 			switch purged := now != nil && now.job.Purged; {
-			case purged && jobs.Broken(jobs.RuleUnlinkThenConfirm):
+			case purged && mutant.Broken(mutant.RuleUnlinkThenConfirm):
 				s.deferredDeletes = append(s.deferredDeletes, c.Sum)
-			case purged && jobs.Broken(jobs.RuleSharedStays):
+			case purged && mutant.Broken(mutant.RuleSharedStays):
 				delete(s.d.files, c.Sum)
 			default:
 				s.dereferenced = append(s.dereferenced, c.Sum)
 			}
 		}
 	}
-	if now != nil && now.via == (jobs.ID{}) && s.d.parked[now.job.ID] != nil && !jobs.Broken(jobs.RuleLookAgain) {
+	if now != nil && now.via == (jobs.ID{}) && s.d.parked[now.job.ID] != nil && !mutant.Broken(mutant.RuleLookAgain) {
 		s.recheck[now.job.ID] = true
 	}
 }
@@ -86,7 +88,7 @@ func (s *memStore) crashBeforeCommit(undo *disk) {
 		s.crashPoint()
 		return
 	}
-	if jobs.Broken(jobs.RuleRowThenUnlink) {
+	if mutant.Broken(mutant.RuleRowThenUnlink) {
 		s.unlink()
 		undo.files = s.d.files
 	}
@@ -141,7 +143,7 @@ func (s *memStore) firstMissing(r *jobs.Row) (jobs.Content, bool) {
 func (s *memStore) receive(in jobs.Row, boot jobs.ID, floor time.Time) {
 	old := s.d.rows[in.Job.ID]
 	a := jobs.ReceiveAt(rowOrNil(old), in, floor, s.nextTimestamp)
-	if _, lacks := s.firstMissing(&a.Row); lacks && !a.Ignored && !jobs.Broken(jobs.RuleContentFirst) {
+	if _, lacks := s.firstMissing(&a.Row); lacks && !a.Ignored && !mutant.Broken(mutant.RuleContentFirst) {
 		s.park(old, in, boot)
 		return
 	}
@@ -158,10 +160,10 @@ func (s *memStore) receive(in jobs.Row, boot jobs.ID, floor time.Time) {
 
 // park keeps a version until the blobs arrive, replacing any earlier parked version.
 func (s *memStore) park(old *memRow, in jobs.Row, boot jobs.ID) {
-	if p := s.d.parked[in.Job.ID]; p != nil && jobs.Broken(jobs.RuleLastOneCounts) {
+	if p := s.d.parked[in.Job.ID]; p != nil && mutant.Broken(mutant.RuleLastOneCounts) {
 		in = jobs.Receive(&p.row, in, time.Time{}).Row
 	}
-	if jobs.Broken(jobs.RuleParkedFreesNone) && old != nil && in.Job.Rank == jobs.Completed {
+	if mutant.Broken(mutant.RuleParkedFreesNone) && old != nil && in.Job.Rank == jobs.Completed {
 		w := old.toRow()
 		for _, c := range w.Contents() {
 			s.refs[c.Sum]--
@@ -171,7 +173,7 @@ func (s *memStore) park(old *memRow, in jobs.Row, boot jobs.ID) {
 	first := s.parkingFor(&in, boot)
 	s.unpark(in.Job.ID)
 	s.d.parked[in.Job.ID] = &parkedRow{in, first, boot}
-	if old != nil && old.job.GCAfter.Before(in.Job.Key()) && !jobs.Broken(jobs.RuleDroppedTogether) {
+	if old != nil && old.job.GCAfter.Before(in.Job.Key()) && !mutant.Broken(mutant.RuleDroppedTogether) {
 		now := old.job
 		now.GCAfter = in.Job.Key()
 		s.put(old, now, old.ext, jobs.ID{}, false)
@@ -214,7 +216,7 @@ func (s *memStore) blobArrived(sum jobs.Value) {
 // reconcileBlobs makes rows and files consistent at startup.
 func (s *memStore) reconcileBlobs() {
 	d := s.d
-	if jobs.Broken(jobs.RuleParkedIsDurable) {
+	if mutant.Broken(mutant.RuleParkedIsDurable) {
 		clear(d.parked)
 	}
 	for _, p := range d.parked {
@@ -223,7 +225,7 @@ func (s *memStore) reconcileBlobs() {
 	for _, r := range d.rows {
 		s.updateRefs(nil, r)
 	}
-	if !jobs.Broken(jobs.RuleCompareAtStart) {
+	if !mutant.Broken(mutant.RuleCompareAtStart) {
 		s.parkDamaged()
 	}
 	for sum := range d.files {
@@ -257,7 +259,7 @@ func (s *memStore) parkDamaged() {
 		s.updateCounts(&r.job, -1)
 		s.updateRefs(r, nil)
 		delete(d.rows, r.job.ID)
-		if !jobs.Broken(jobs.RuleReadAnew) {
+		if !mutant.Broken(mutant.RuleReadAnew) {
 			s.reading.Cursor = jobs.Cursor{}
 			d.reading, d.mappings = s.reading, nil
 		}
@@ -266,12 +268,12 @@ func (s *memStore) parkDamaged() {
 
 // parkingFor returns a version's position among the parked versions. A newer version of a
 // parked job keeps the job's position.
-func (s *memStore) parkingFor(in *jobs.Row, boot jobs.ID) jobs.Parking {
-	if p := s.d.parked[in.Job.ID]; p != nil && !jobs.Broken(jobs.RuleParkedSince) {
+func (s *memStore) parkingFor(in *jobs.Row, boot jobs.ID) replica.Parking {
+	if p := s.d.parked[in.Job.ID]; p != nil && !mutant.Broken(mutant.RuleParkedSince) {
 		return p.first
 	}
 	s.nextParkSeq++
-	return jobs.Parking{Oldest: s.nextParkSeq - 1, Boot: boot, From: in.LSeq}
+	return replica.Parking{Oldest: s.nextParkSeq - 1, Boot: boot, From: in.LSeq}
 }
 
 func (s *memStore) hasParkedResults() bool {
@@ -320,7 +322,7 @@ func (h *heldBlob) Release() {
 	s := h.s
 	if s.held[h.c.Sum]--; s.held[h.c.Sum] == 0 {
 		delete(s.held, h.c.Sum)
-		if !s.isNeeded(h.c.Sum) && !jobs.Broken(jobs.RuleUnlinkAtEnd) {
+		if !s.isNeeded(h.c.Sum) && !mutant.Broken(mutant.RuleUnlinkAtEnd) {
 			delete(s.d.files, h.c.Sum)
 		}
 	}
@@ -331,7 +333,7 @@ func (s *memStore) upload(b []byte, _ space.Purpose) (jobs.Upload, error) {
 	if err := s.checkOpen(); err != nil {
 		return nil, err
 	}
-	if !jobs.Broken(jobs.RuleHoldThenLook) {
+	if !mutant.Broken(mutant.RuleHoldThenLook) {
 		s.held[c.Sum]++
 	}
 	s.d.files[c.Sum] = b
@@ -413,8 +415,8 @@ func (s *memStore) complete(id jobs.ID, output jobs.Upload) (jobs.Outcome, error
 func (s *memStore) Parked(id jobs.ID) bool { return s.d.parked[id] != nil }
 
 // Parking summarizes the parked versions. Oldest and Next are sequence numbers, assigned in the order of parking.
-func (s *memStore) Parking() jobs.Parking {
-	all := jobs.Parking{Oldest: s.nextParkSeq}
+func (s *memStore) Parking() replica.Parking {
+	all := replica.Parking{Oldest: s.nextParkSeq}
 	for _, p := range s.d.parked {
 		if p.first.Oldest < all.Oldest {
 			all = p.first
@@ -425,58 +427,58 @@ func (s *memStore) Parking() jobs.Parking {
 }
 
 // Wants returns requests for the missing blobs. See sync.Contents.
-func (s *memStore) Wants(_ context.Context, limit int) ([]jobs.Want, error) {
-	var out []jobs.Want
+func (s *memStore) Wants(_ context.Context, limit int) ([]replica.Want, error) {
+	var out []replica.Want
 	for id, p := range s.d.parked {
 		if c, lacks := s.firstMissing(&p.row); lacks {
-			out = append(out, jobs.Want{ID: id, Sum: c.Sum, Size: c.Size, Boot: p.boot, LSeq: p.row.LSeq})
+			out = append(out, replica.Want{ID: id, Sum: c.Sum, Size: c.Size, Boot: p.boot, LSeq: p.row.LSeq})
 		}
 	}
-	slices.SortFunc(out, func(a, b jobs.Want) int { return cmp.Or(cmp.Compare(a.Size, b.Size), compareIDs(a.ID, b.ID)) })
+	slices.SortFunc(out, func(a, b replica.Want) int { return cmp.Or(cmp.Compare(a.Size, b.Size), compareIDs(a.ID, b.ID)) })
 	return out[:min(len(out), limit)], s.checkOpen()
 }
 
 // Offer responds to the peer's request for a blob. See sync.Contents.
-func (s *memStore) Offer(_ context.Context, w jobs.Want) (jobs.Offer, error) {
+func (s *memStore) Offer(_ context.Context, w replica.Want) (replica.Offer, error) {
 	b := s.d.files[w.Sum]
-	if b != nil && (blobOf(b).Sum == w.Sum || jobs.Broken(jobs.RuleCheckOffered)) {
-		return jobs.Offer{Body: io.NopCloser(bytes.NewReader(b))}, s.checkOpen()
+	if b != nil && (blobOf(b).Sum == w.Sum || mutant.Broken(mutant.RuleCheckOffered)) {
+		return replica.Offer{Body: io.NopCloser(bytes.NewReader(b))}, s.checkOpen()
 	}
 	delete(s.d.files, w.Sum)
 	if s.refs[w.Sum] > 0 {
 		if err := s.commit(s.parkDamaged); err != nil {
-			return jobs.Offer{}, err
+			return replica.Offer{}, err
 		}
 	}
-	if r := s.d.rows[w.ID]; r != nil && !jobs.Broken(jobs.RuleRowInAnswer) {
+	if r := s.d.rows[w.ID]; r != nil && !mutant.Broken(mutant.RuleRowInAnswer) {
 		row := r.toRow()
-		return jobs.Offer{Row: &row}, s.checkOpen()
+		return replica.Offer{Row: &row}, s.checkOpen()
 	}
-	return jobs.Offer{}, s.checkOpen()
+	return replica.Offer{}, s.checkOpen()
 }
 
 // Got stores the peer's response to a request for a blob. See sync.Contents.
-func (s *memStore) Got(_ context.Context, w jobs.Want, o jobs.Offer) (changed []jobs.Changed, err error) {
+func (s *memStore) Got(_ context.Context, w replica.Want, o replica.Offer) (changed []jobs.Changed, err error) {
 	var b []byte
 	if o.Body != nil {
 		if b, err = io.ReadAll(o.Body); err != nil {
 			return nil, err
 		}
-		if blobOf(b).Sum != w.Sum && !jobs.Broken(jobs.RuleCheckFetched) {
+		if blobOf(b).Sum != w.Sum && !mutant.Broken(mutant.RuleCheckFetched) {
 			return nil, blobstore.ErrDamaged
 		}
 	}
 	err = s.commit(func() {
 		switch p := s.d.parked[w.ID]; {
 		case o.Body != nil:
-			if s.isNeeded(w.Sum) || jobs.Broken(jobs.RuleOnlyWanted) {
+			if s.isNeeded(w.Sum) || mutant.Broken(mutant.RuleOnlyWanted) {
 				s.d.files[w.Sum] = b
 				s.blobArrived(w.Sum)
 			}
-		case p == nil || (p.boot != w.Boot || p.row.LSeq != w.LSeq) && !jobs.Broken(jobs.RuleLateAnswer):
+		case p == nil || (p.boot != w.Boot || p.row.LSeq != w.LSeq) && !mutant.Broken(mutant.RuleLateAnswer):
 		case o.Row != nil:
 			s.receive(*o.Row, p.boot, fromMicros(s.d.floor))
-		case !jobs.Broken(jobs.RuleGiveUp):
+		case !mutant.Broken(mutant.RuleGiveUp):
 			s.abandonParked(p)
 		}
 	})
@@ -500,7 +502,7 @@ func (s *memStore) isNeeded(sum jobs.Value) bool {
 func (s *memStore) abandonParked(p *parkedRow) {
 	id := p.row.Job.ID
 	s.unpark(id)
-	if s.d.rows[id] != nil || p.row.Job.Ended() && p.row.Job.Key().Before(fromMicros(s.d.floor)) || jobs.Broken(jobs.RuleMissingIsKnown) {
+	if s.d.rows[id] != nil || p.row.Job.Ended() && p.row.Job.Key().Before(fromMicros(s.d.floor)) || mutant.Broken(mutant.RuleMissingIsKnown) {
 		return
 	}
 	s.putRow(nil, jobs.Row{Job: p.row.Job.Miss(s.nextTimestamp()), Brief: p.row.Brief.With(0, "")}, jobs.ID{}, false)

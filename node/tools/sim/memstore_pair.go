@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/mutant"
 )
 
 // Feed returns the rows after a cursor: new rows first, then the older rows that the reader is still backfilling.
@@ -26,7 +27,7 @@ func (s *memStore) Feed(_ context.Context, q jobs.FeedQuery) (jobs.Chunk, error)
 	}
 	c.More = to < d.lseq || back < at.BackTo
 	c.Next = at.Advance(s.boot, d.lseq, to, back)
-	c.RCov, c.HasRCov = d.rseq, !c.More || jobs.Broken(jobs.RuleResultsCovered)
+	c.RCov, c.HasRCov = d.rseq, !c.More || mutant.Broken(mutant.RuleResultsCovered)
 	return c, nil
 }
 
@@ -78,7 +79,7 @@ func (s *memStore) Receive(_ context.Context, c jobs.Chunk) ([]jobs.Changed, err
 		floor := fromMicros(s.d.floor)
 		_, current := s.reading.Take(c)
 		for _, in := range c.Rows {
-			if !current && in.Job.Kind != "" && !jobs.Broken(jobs.RuleLateParksNothing) {
+			if !current && in.Job.Kind != "" && !mutant.Broken(mutant.RuleLateParksNothing) {
 				continue // a late chunk may be older than a parked version; the feed resends the row if needed
 			}
 			s.receive(in, c.Boot, floor)
@@ -143,7 +144,7 @@ func (s *memStore) advance(c jobs.Chunk) {
 		return
 	}
 	s.save(r)
-	if c.HasRCov && (!s.hasParkedResults() || jobs.Broken(jobs.RuleResultsWait)) {
+	if c.HasRCov && (!s.hasParkedResults() || mutant.Broken(mutant.RuleResultsWait)) {
 		s.addMapping(c.Boot, c.RCov)
 	}
 }
@@ -177,7 +178,7 @@ func (s *memStore) ReceiveCopies(_ context.Context, boot jobs.ID, rows []jobs.Ro
 		floor, promise := s.Floor()
 		for _, in := range rows {
 			if in.Job.Kind != "" { // gossip carries no blobs
-				if jobs.Broken(jobs.RuleCopyParksNothing) {
+				if mutant.Broken(mutant.RuleCopyParksNothing) {
 					s.receive(in, boot, floor)
 				}
 				ignored++

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"workmanager/jobs"
+	"workmanager/jobs/replica"
 )
 
 // This file injects faults into the simulation of program jobs: cut links, crashes, lost disks and damaged blobs.
@@ -139,7 +139,7 @@ func (w *programWorld) corruptFile(n *programNode) {
 	}
 
 	n.crashIn = 0 // cancels a scheduled crash
-	offer, err := n.rows.Offer(ctx, jobs.Want{ID: r.Job.ID, Sum: c.Sum, Size: c.Size})
+	offer, err := n.rows.Offer(ctx, replica.Want{ID: r.Job.ID, Sum: c.Sum, Size: c.Size})
 	if err != nil || offer.Body != nil || n.rows.file(c) != nil {
 		w.violate("bytes", w.job(r.Job.ID), "%v keeps or serves a damaged file; error %v", n, err)
 	}

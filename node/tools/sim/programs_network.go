@@ -7,6 +7,7 @@ import (
 	"testing/iotest"
 
 	"workmanager/jobs"
+	"workmanager/jobs/replica"
 	"workmanager/sync/wire"
 )
 
@@ -22,8 +23,8 @@ type envelope struct {
 	do         func() // the receiver's action, if the fields below are unset
 	req        *wire.Request
 	reply      *wire.Reply
-	want       *jobs.Want
-	offer      *jobs.Offer
+	want       *replica.Want
+	offer      *replica.Offer
 	body       []byte // the offer's body, or nil
 }
 
@@ -85,11 +86,11 @@ func (w *programWorld) fetchBlob(n *programNode) {
 	}
 }
 
-func (w *programWorld) pickMissing(n *programNode) (jobs.Want, bool) {
+func (w *programWorld) pickMissing(n *programNode) (replica.Want, bool) {
 	wants, err := n.rows.Wants(ctx, 4)
 	n.check("fetch", err)
 	if len(wants) == 0 {
-		return jobs.Want{}, false
+		return replica.Want{}, false
 	}
 	return wants[w.rng.IntN(len(wants))], true
 }
@@ -180,7 +181,7 @@ func (w *programWorld) deliver(m *envelope) {
 			if err != nil {
 				w.violate("fetch", w.job(m.want.ID), "%v: %v", n, err)
 			}
-			if r := n.row(m.want.ID); offer == (jobs.Offer{}) && r != nil {
+			if r := n.row(m.want.ID); offer == (replica.Offer{}) && r != nil {
 				w.violate("known", w.job(m.want.ID), "%v reports no such job, but has it as %v", n, r.Job.Rank)
 			}
 

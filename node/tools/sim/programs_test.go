@@ -7,6 +7,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/blobstore"
 	"workmanager/jobs/jobstest/tier"
+	"workmanager/jobs/replica"
 	"workmanager/jobs/space"
 )
 
@@ -44,7 +45,7 @@ func TestResults_restoredOutputIsNotSkipped(t *testing.T) {
 			backup := n.disk.copy()
 
 			n.disk.deleteBlob(blob)
-			_, err = n.rows.Offer(ctx, jobs.Want{ID: id, Sum: blob.Sum, Size: blob.Size})
+			_, err = n.rows.Offer(ctx, replica.Want{ID: id, Sum: blob.Sum, Size: blob.Size})
 			must(err)
 			page, err := n.rows.Results(ctx, jobs.ResultsQuery{Kind: "k", Limit: 10})
 			if err != nil || len(page.Results) != 0 {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/rights"
 )
 
 // Keeper verifies and issues credentials, and is safe for concurrent use.
@@ -85,7 +86,7 @@ func Authenticate(k Keeper, r *http.Request) (c Caller, reason string) {
 func WithServedKinds(ctx context.Context, k Keeper, r *http.Request) context.Context {
 	_, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if kinds := k.Serves(strings.TrimSpace(token)); len(kinds) > 0 {
-		return jobs.WithServedKinds(ctx, kinds)
+		return rights.WithServedKinds(ctx, kinds)
 	}
 	return ctx
 }

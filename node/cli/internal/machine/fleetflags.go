@@ -5,7 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/service/fleet"
 )
@@ -16,7 +16,7 @@ const groupFleet = "FLEET"
 func fleetFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.GenericFlag{Name: "fleet", Usage: "start workers on demand; `TYPE` is process (on this machine), ec2 or none", Value: &term.Choice{Value: fleet.None, Of: []string{fleet.None, fleet.Process, fleet.EC2}}, Category: groupFleet},
-		&cli.GenericFlag{Name: "fleet-runs", Usage: "`WHAT` the workers run besides hash jobs: programs (in a sandbox), handlers (without one) or both", Value: new(jobs.FleetRuns), Category: groupFleet},
+		&cli.GenericFlag{Name: "fleet-runs", Usage: "`WHAT` the workers run besides hash jobs: programs (in a sandbox), handlers (without one) or both", Value: new(registry.FleetRuns), Category: groupFleet},
 		&cli.IntFlag{Name: "max-workers", Usage: "run at most `N` workers, or twice as many in a partition (see fleet.md); 0 disables launches", DefaultText: "10; one per CPU with --fleet process", Category: groupFleet},
 		&cli.IntFlag{Name: "min-workers", Usage: "keep `N` workers running when the queue is empty", Category: groupFleet},
 		&cli.Float64Flag{Name: "drain-seconds", Usage: "run enough workers to finish the backlog in `SECONDS`; a higher value is cheaper and slower", DefaultText: "300; 10 with --fleet process", Category: groupFleet},
@@ -47,7 +47,7 @@ func fleetConfig(c *cli.Context) fleet.Config {
 	}
 	return fleet.Config{
 		Kind:       c.Generic("fleet").(*term.Choice).Value,
-		Runs:       *c.Generic("fleet-runs").(*jobs.FleetRuns),
+		Runs:       *c.Generic("fleet-runs").(*registry.FleetRuns),
 		MaxWorkers: int(limit("max-workers")), MinWorkers: c.Int("min-workers"),
 		Drain:           time.Duration(c.Float64("drain-seconds") * float64(time.Second)),
 		LaunchesPerHour: int(limit("max-launches-per-hour")), BudgetPerDay: limit("budget-per-day"),

@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/exec"
 	"workmanager/web/api"
@@ -44,7 +45,7 @@ func ProgramCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 					&cli.IntFlag{Name: "cores", Usage: "reserve `N` cores for each job", Value: 1},
 					&cli.GenericFlag{Name: "memory", Usage: "reserve `SIZE` of memory for each job, which is also its limit; 'workmanager job ls --sort memory' shows what earlier jobs used", Value: &term.Size{}, DefaultText: "in proportion to --cores"},
 					&cli.DurationFlag{Name: "job-timeout", Usage: "stop an attempt after `DURATION`; 0 disables the timeout", DefaultText: "none"},
-					&cli.DurationFlag{Name: "expect", Usage: "estimated `DURATION` of a job, used to size the fleet until a job has finished", DefaultText: jobs.DefaultExpect.String()},
+					&cli.DurationFlag{Name: "expect", Usage: "estimated `DURATION` of a job, used to size the fleet until a job has finished", DefaultText: registry.DefaultExpect.String()},
 					&cli.StringSliceFlag{Name: "serves", Usage: "register a handler program for jobs of `KIND`; repeat it, or separate kinds with commas"},
 					&cli.StringFlag{Name: "as", Usage: "give the handlers only the jobs of the client `NAME`, and let them act as that client"},
 					&cli.IntFlag{Name: "slots", Usage: "handle up to `N` jobs at once on each worker", DefaultText: "one per core"},
@@ -71,7 +72,7 @@ func programAdd(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	}
 
 	kind, in := c.Args().First(), api.Registration{Command: c.Args().Tail(), Expect: c.Duration("expect").Seconds()}
-	if _, _, err := jobs.SplitProgram("argument", kind); err != nil {
+	if _, _, err := registry.SplitProgram("argument", kind); err != nil {
 		return term.Usagef("%v", err)
 	}
 	in.Needs = api.Needs{Cores: c.Int("cores"), Memory: c.Generic("memory").(*term.Size).Bytes, Timeout: c.Duration("job-timeout").Seconds()}

@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"workmanager/jobs"
+	"workmanager/jobs/registry"
 )
 
 // SetEnvVariable makes f read the WORKMANAGER_ environment variable named after it. A StringSliceFlag that already
@@ -113,9 +114,9 @@ func ServedKinds(c *cli.Context) ([]string, error) {
 func CheckHandlerLimits(c *cli.Context, slotsFlag string) error {
 	for _, name := range []string{slotsFlag, "per-process"} {
 		n := c.Int(name)
-		isInRange := 1 <= n && n <= jobs.MaxHandlerSlots
+		isInRange := 1 <= n && n <= registry.MaxHandlerSlots
 		if c.IsSet(name) && !isInRange {
-			return Usagef("--%s must be from 1 to %d: %d given", name, jobs.MaxHandlerSlots, n)
+			return Usagef("--%s must be from 1 to %d: %d given", name, registry.MaxHandlerSlots, n)
 		}
 	}
 	if rss := c.Generic("max-rss").(*Size).Bytes; 0 < rss && rss < 1<<20 {

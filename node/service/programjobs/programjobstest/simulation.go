@@ -11,6 +11,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/rights"
 	"workmanager/node/service/programjobs"
 )
 
@@ -237,7 +238,7 @@ func (s *simulation) ask(w *simulatedWorker) {
 
 	node := s.nodeOf(w)
 	q := jobs.LeaseQuery{Kind: "k", Worker: w.name, Has: jobs.Needs{Memory: w.Memory}, TTL: 2 * time.Hour, Max: w.Slots - len(w.running)}
-	leases, err := node.Dispatcher.LeaseMany(jobs.WithView(s.ctx, w.Owner), q)
+	leases, err := node.Dispatcher.LeaseMany(rights.WithView(s.ctx, w.Owner), q)
 	jobstest.Check(s.tb, err)
 	for i := range leases {
 		s.start(w, node, &leases[i])

@@ -1,10 +1,12 @@
-package jobs
+package replica
 
 import (
 	"cmp"
 	"math"
 	"slices"
 	"time"
+
+	"workmanager/jobs"
 )
 
 // PermitTTL is how long a node that gave the peer a permit waits for the resulting lease to replicate. The node then
@@ -14,7 +16,7 @@ const PermitTTL = 5 * time.Second
 // Permit is the right to lease a job whose kind has a limit. It counts against the limit from its
 // admission until the node's store has the lease, or until it is released.
 type Permit struct {
-	ID      ID        `json:"id"`
+	ID      jobs.ID   `json:"id"`
 	Kind    string    `json:"kind"`
 	Use     PermitUse `json:"use,omitempty"`
 	Attempt int       `json:"attempt"`
@@ -51,9 +53,9 @@ const (
 // misses a lease that is committed later, so the lease's permit keeps counting against the limit until the next
 // Sweep. A Limiter is not safe for concurrent use.
 type Limiter struct {
-	Limit KindLimit // may be changed at any time
+	Limit jobs.KindLimit // may be changed at any time
 
-	permits map[ID]*heldPermit
+	permits map[jobs.ID]*heldPermit
 	// slots counts the permits that use up the concurrency limit: len(permits), plus the used permits that Admit has
 	// overwritten since the last Sweep.
 	slots   int
@@ -109,7 +111,7 @@ func (l *Limiter) Admit(p Permit, isOwn bool, leased int, now time.Time) Admissi
 		held.expires = now.Add(PermitTTL)
 	}
 	if l.permits == nil {
-		l.permits = map[ID]*heldPermit{}
+		l.permits = map[jobs.ID]*heldPermit{}
 	}
 	l.permits[p.ID] = held
 	l.slots++
@@ -120,7 +122,7 @@ func (l *Limiter) Admit(p Permit, isOwn bool, leased int, now time.Time) Admissi
 }
 
 // IsPending reports whether a job has a permit whose lease is not in the store yet.
-func (l *Limiter) IsPending(id ID) bool {
+func (l *Limiter) IsPending(id jobs.ID) bool {
 	p := l.permits[id]
 	return p != nil && !p.isUsed
 }
@@ -139,7 +141,7 @@ func (l *Limiter) Release(p Permit) {
 
 // Observe notes that the store has committed a job's row with the given attempt and revision. If the row
 // includes the lease of a pending permit, Observe marks the permit as used and returns true.
-func (l *Limiter) Observe(id ID, attempt, revision int, now time.Time) bool {
+func (l *Limiter) Observe(id jobs.ID, attempt, revision int, now time.Time) bool {
 	if !l.IsPending(id) {
 		return false
 	}

@@ -1,4 +1,7 @@
-package jobs
+// Package quarantine defines the record of a worker that has reported a wrong value, and so gets no more jobs from
+// either node. Both nodes keep a row for each such worker. They exchange these rows outside the feed, since the rows
+// are few and belong to no job.
+package quarantine
 
 import (
 	"cmp"
@@ -11,21 +14,19 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"workmanager/jobs"
 )
 
-// A worker that reported a wrong value gets no more jobs, from either node. Both nodes keep a row for
-// each such worker and exchange these rows outside the feed, since the rows are few and belong to no
-// job.
-
 const (
-	// MaxQuarantines bounds the rows. Beyond it, lifted quarantines are dropped
+	// MaxRecords bounds the rows. Beyond it, lifted quarantines are dropped
 	// first, and then the oldest of the others.
-	MaxQuarantines = 1024
+	MaxRecords = 1024
 	// MaxWorkerBytes bounds the name of a worker, and has room for 63 characters of four bytes each.
 	// MaxReasonBytes bounds the reason for a quarantine.
 	MaxWorkerBytes = 252
 	MaxReasonBytes = 256
-	// maxChanges bounds Quarantine.Turn. No real row comes close. Without a bound, a row
+	// maxChanges bounds Record.Turn. No real row comes close. Without a bound, a row
 	// with the highest possible Turn would win every merge, and could never be changed.
 	maxChanges = 1 << 40
 )
@@ -38,7 +39,7 @@ type Subject struct {
 	Inside bool
 }
 
-// SubjectOf returns the subject of a worker's key; see [Worker.Key].
+// SubjectOf returns the subject of a worker's key; see [jobs.Worker.Key].
 func SubjectOf(key string) Subject {
 	name, _, isRemote := strings.Cut(key, "/")
 	return Subject{Worker: name, Inside: !isRemote}
@@ -46,15 +47,15 @@ func SubjectOf(key string) Subject {
 
 // Compare orders subjects by name.
 func (s Subject) Compare(t Subject) int {
-	return cmp.Or(cmp.Compare(s.Worker, t.Worker), CompareBool(s.Inside, t.Inside))
+	return cmp.Or(cmp.Compare(s.Worker, t.Worker), jobs.CompareBool(s.Inside, t.Inside))
 }
 
 // Print is a fingerprint of a value: the first bytes of the SHA-256, or zero if the value is unknown.
-// A Quarantine stores fingerprints instead of values, so that it retains no value of a job that is purged later.
+// A Record stores fingerprints instead of values, so that it retains no value of a job that is purged later.
 type Print [8]byte
 
 // PrintOf returns the fingerprint of a value.
-func PrintOf(v Value) Print {
+func PrintOf(v jobs.Value) Print {
 	sum := sha256.Sum256(v[:])
 	return Print(sum[:8])
 }
@@ -67,8 +68,8 @@ func (p Print) String() string {
 	return hex.EncodeToString(p[:])
 }
 
-// Quarantine records whether a worker is quarantined, since when and why. It is a value type.
-type Quarantine struct {
+// Record is whether a worker is quarantined, since when and why. It is a value type.
+type Record struct {
 	Subject
 	Turn   uint64 // version number, from 1; the higher wins a merge, regardless of clocks
 	Barred bool   // false if the quarantine was lifted
@@ -77,38 +78,38 @@ type Quarantine struct {
 	By     string // the operator who made the change; "" if it was automatic
 	Reason string
 
-	ID          ID     // the job with the wrong value; zero if there is none
-	Done        uint64 // the position of that value in the job's chain
-	Said, Right Print  // the value that the worker reported there, and the recomputed one
+	ID          jobs.ID // the job with the wrong value; zero if there is none
+	Done        uint64  // the position of that value in the job's chain
+	Said, Right Print   // the value that the worker reported there, and the recomputed one
 }
 
-// MergeQuarantines merges two rows of a worker: the later change wins, and of concurrent changes the
+// Merge merges two rows of a worker: the later change wins, and of concurrent changes the
 // quarantine wins. The other fields break ties, so the order is total and the merge is commutative,
 // associative and idempotent: the nodes converge regardless of arrival order.
-func MergeQuarantines(a, b Quarantine) Quarantine {
+func Merge(a, b Record) Record {
 	if a.compare(b) < 0 {
 		return b
 	}
 	return a
 }
 
-func (q Quarantine) compare(r Quarantine) int {
+func (q Record) compare(r Record) int {
 	return cmp.Or(
-		cmp.Compare(q.Turn, r.Turn), CompareBool(q.Barred, r.Barred), -q.Since.Compare(r.Since),
+		cmp.Compare(q.Turn, r.Turn), jobs.CompareBool(q.Barred, r.Barred), -q.Since.Compare(r.Since),
 		cmp.Compare(q.Node, r.Node), cmp.Compare(q.By, r.By), cmp.Compare(q.Reason, r.Reason),
 		slices.Compare(q.ID[:], r.ID[:]), cmp.Compare(q.Done, r.Done), slices.Compare(q.Said[:], r.Said[:]), slices.Compare(q.Right[:], r.Right[:]),
 	)
 }
 
 // Next returns its argument as the version that follows q, with the next Turn. q is zero if the worker has no row yet.
-func (q Quarantine) Next(change Quarantine) Quarantine {
+func (q Record) Next(change Record) Record {
 	change.Turn, change.Since = q.Turn+1, change.Since.UTC().Truncate(time.Microsecond)
-	change.Reason = clip(change.Reason, MaxReasonBytes)
+	change.Reason = jobs.Truncate(change.Reason, MaxReasonBytes)
 	return change
 }
 
 // Check returns an error for a row that no node of this pair can have made.
-func (q Quarantine) Check() error {
+func (q Record) Check() error {
 	if err := CheckWorker("body", q.Worker); err != nil {
 		return err
 	}
@@ -120,59 +121,59 @@ func (q Quarantine) Check() error {
 			return fmt.Errorf("quarantine of worker %q: %s is not text of at most %d bytes", q.Worker, f.name, f.maxBytes)
 		}
 	}
-	if q.Turn < 1 || q.Turn > maxChanges || q.Done > MaxIterations {
+	if q.Turn < 1 || q.Turn > maxChanges || q.Done > jobs.MaxIterations {
 		return fmt.Errorf("quarantine of worker %q: change %d, at iteration %d", q.Worker, q.Turn, q.Done)
 	}
 	return nil
 }
 
-// CheckWorker returns an *Error if name is not a valid worker name.
+// CheckWorker returns a *jobs.Error if name is not a valid worker name.
 func CheckWorker(in, name string) error {
 	switch {
 	case name == "" || len(name) > MaxWorkerBytes:
-		return Invalid(in, "worker", "value_error.any_str.length", "has %d bytes, the name of a worker has 1 to %d", len(name), MaxWorkerBytes)
+		return jobs.Invalid(in, "worker", "value_error.any_str.length", "has %d bytes, the name of a worker has 1 to %d", len(name), MaxWorkerBytes)
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) || r == '/' }):
-		return Invalid(in, "worker", "value_error.any_str", "is not a valid worker name: %.100q", name)
+		return jobs.Invalid(in, "worker", "value_error.any_str", "is not a valid worker name: %.100q", name)
 	}
 	return nil
 }
 
-// CheckReason returns an *Error if reason is not valid for a quarantine.
+// CheckReason returns a *jobs.Error if reason is not valid for a quarantine.
 func CheckReason(in, reason string) error {
 	switch {
 	case len(reason) > MaxReasonBytes:
-		return Invalid(in, "reason", "value_error.any_str.max_length", "has %d bytes, at most %d are kept", len(reason), MaxReasonBytes)
+		return jobs.Invalid(in, "reason", "value_error.any_str.max_length", "has %d bytes, at most %d are kept", len(reason), MaxReasonBytes)
 	case !utf8.ValidString(reason) || strings.ContainsFunc(reason, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return Invalid(in, "reason", "value_error.any_str", "is not one line of text")
+		return jobs.Invalid(in, "reason", "value_error.any_str", "is not one line of text")
 	}
 	return nil
 }
 
-// Outlasts orders rows for eviction beyond MaxQuarantines. The result is positive if q is kept
+// Outlasts orders rows for eviction beyond MaxRecords. The result is positive if q is kept
 // rather than r, and negative if r is kept rather than q.
-func (q Quarantine) Outlasts(r Quarantine) int {
-	return cmp.Or(CompareBool(q.Barred, r.Barred), q.Since.Compare(r.Since), r.Subject.Compare(q.Subject))
+func (q Record) Outlasts(r Record) int {
+	return cmp.Or(jobs.CompareBool(q.Barred, r.Barred), q.Since.Compare(r.Since), r.Subject.Compare(q.Subject))
 }
 
-// BoundQuarantines returns the rows to keep, one per worker, and the subjects of the dropped rows. Dropping a lifted
+// Bound returns the rows to keep, one per worker, and the subjects of the dropped rows. Dropping a lifted
 // quarantine also forgets that it was lifted, so a node that was disconnected all along may restore the quarantine. That errs
 // on the safe side.
-func BoundQuarantines(rows []Quarantine) (kept []Quarantine, dropped []Subject) {
+func Bound(rows []Record) (kept []Record, dropped []Subject) {
 	kept = slices.Clone(rows)
-	slices.SortFunc(kept, func(a, b Quarantine) int { return b.Outlasts(a) })
-	for _, q := range kept[min(len(kept), MaxQuarantines):] {
+	slices.SortFunc(kept, func(a, b Record) int { return b.Outlasts(a) })
+	for _, q := range kept[min(len(kept), MaxRecords):] {
 		dropped = append(dropped, q.Subject)
 	}
-	return kept[:min(len(kept), MaxQuarantines)], dropped
+	return kept[:min(len(kept), MaxRecords)], dropped
 }
 
-// QuarantineSum is a checksum by which two nodes compare their quarantines.
-type QuarantineSum [16]byte
+// Sum is a checksum by which two nodes compare their quarantines.
+type Sum [16]byte
 
-// SumQuarantines returns the checksum of rows, in any order.
-func SumQuarantines(rows []Quarantine) QuarantineSum {
+// SumOf returns the checksum of rows, in any order.
+func SumOf(rows []Record) Sum {
 	rows = slices.Clone(rows)
-	slices.SortFunc(rows, func(a, b Quarantine) int { return a.Subject.Compare(b.Subject) })
+	slices.SortFunc(rows, func(a, b Record) int { return a.Subject.Compare(b.Subject) })
 	h := sha256.New()
 	var b []byte
 	text := func(s string) {
@@ -194,7 +195,7 @@ func SumQuarantines(rows []Quarantine) QuarantineSum {
 		b = append(append(b, q.Said[:]...), q.Right[:]...)
 		h.Write(b) //nolint:errcheck // never fails
 	}
-	return QuarantineSum(h.Sum(nil)[:16])
+	return Sum(h.Sum(nil)[:16])
 }
 
 func boolByte(b bool) byte {

@@ -1,6 +1,10 @@
-package jobs
+package registry
 
-import "time"
+import (
+	"time"
+
+	"workmanager/jobs"
+)
 
 // ProgramBacklog is the unfinished work of a kind, on both nodes.
 type ProgramBacklog struct {
@@ -10,7 +14,7 @@ type ProgramBacklog struct {
 	Ended    int64 // ended jobs that are still stored
 	Queued   []QueuedJobs
 	Running  []RunningJob
-	Limit    *KindLimit // nil means none
+	Limit    *jobs.KindLimit // nil means none
 
 	// Handler is the handler program that serves the kind, or nil. If it is set, Ended and Queued count only
 	// the jobs of the client Handler.As, and Workers names the workers that ask for those jobs.
@@ -45,13 +49,13 @@ const (
 
 // QueuedJobs counts queued jobs with similar needs.
 type QueuedJobs struct {
-	Needs Needs
+	Needs jobs.Needs
 	Count int64
 }
 
 // RunningJob is a leased job.
 type RunningJob struct {
-	Needs  Needs
+	Needs  jobs.Needs
 	Worker string
 	Since  time.Time
 	Owner  string

@@ -1,8 +1,10 @@
-package jobs
+package replica
 
 import (
 	"io"
 	"time"
+
+	"workmanager/jobs"
 )
 
 // A node applies a version (one state of a job's row) from the peer only after fetching the blobs (input, files or
@@ -11,11 +13,11 @@ import (
 
 // Want is a request to the peer for one blob of a parked version.
 type Want struct {
-	ID   ID
-	Sum  Value
+	ID   jobs.ID
+	Sum  jobs.Value
 	Size int64
-	Boot ID   // identifies the start of the peer process that sent the version
-	LSeq LSeq // the version's position in the peer's feed, which lists its rows in commit order
+	Boot jobs.ID   // identifies the start of the peer process that sent the version
+	LSeq jobs.LSeq // the version's position in the peer's feed, which lists its rows in commit order
 }
 
 // SizeClasses is the number of size classes that are fetched concurrently, so that large blobs
@@ -43,8 +45,8 @@ type Parking struct {
 	// The job that has been parked longest, and since when. Oldest is its sequence number.
 	Oldest uint64
 	Since  time.Time
-	Boot   ID   // the peer's boot
-	From   LSeq // position of the job's first parked version in the peer's feed
+	Boot   jobs.ID   // the peer's boot
+	From   jobs.LSeq // position of the job's first parked version in the peer's feed
 }
 
 // Any reports whether a version is parked.
@@ -54,12 +56,12 @@ func (p Parking) Any() bool { return p.Jobs > 0 }
 // if the peer has neither.
 type Offer struct {
 	Body io.ReadCloser
-	Row  *Row
+	Row  *jobs.Row
 }
 
 // Effect acknowledges to the peer that this node has applied a job's row and has the blobs. The job's
 // stored state on this node is Rank or higher, in the order open, failed, cancelled, completed.
 type Effect struct {
-	ID   ID
-	Rank Rank
+	ID   jobs.ID
+	Rank jobs.Rank
 }

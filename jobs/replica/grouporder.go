@@ -1,11 +1,13 @@
-package jobs
+package replica
 
-// OrderQuestion is a request for the peer's approval to start an attempt of an ordered job (see Group).
+import "workmanager/jobs"
+
+// OrderQuestion is a request for the peer's approval to start an attempt of an ordered job (see jobs.Group).
 type OrderQuestion struct {
-	ID      ID     `json:"id"`
-	Attempt int    `json:"attempt"`
-	Owner   string `json:"owner,omitempty"`
-	Group   Group  `json:"group"`
+	ID      jobs.ID    `json:"id"`
+	Attempt int        `json:"attempt"`
+	Owner   string     `json:"owner,omitempty"`
+	Group   jobs.Group `json:"group"`
 }
 
 // OrderAnswer is the response to an OrderQuestion. The zero value approves the start.
@@ -17,6 +19,6 @@ type OrderAnswer struct {
 
 // EarlierJob is an open job of a group that keeps another from starting.
 type EarlierJob struct {
-	ID       ID   `json:"id"`
-	IsLeased bool `json:"leased,omitempty"`
+	ID       jobs.ID `json:"id"`
+	IsLeased bool    `json:"leased,omitempty"`
 }

@@ -1,6 +1,10 @@
-package jobs
+package replica
 
-import "time"
+import (
+	"time"
+
+	"workmanager/jobs"
+)
 
 // Range selects the rows created at or after From and before To, both in Unix microseconds.
 type Range struct {
@@ -11,12 +15,12 @@ type Range struct {
 // Settled selects the rows that two nodes compare: those last changed at or
 // before lseq Upto, and not below the retention floor.
 type Settled struct {
-	Upto  LSeq
+	Upto  jobs.LSeq
 	Floor time.Time
 }
 
 // Has reports whether a row is compared.
-func (s Settled) Has(r *Row) bool { return r.LSeq <= s.Upto && !r.Job.Key().Before(s.Floor) }
+func (s Settled) Has(r *jobs.Row) bool { return r.LSeq <= s.Upto && !r.Job.Key().Before(s.Floor) }
 
 // Digest is the number of rows in a range and the sum of their hashes modulo
 // 2^64, both computed from the rows' database columns. A row is damaged if its
@@ -29,13 +33,13 @@ type Digest struct {
 
 // RowSum is the hash of one row in a digest.
 type RowSum struct {
-	ID  ID
+	ID  jobs.ID
 	Sum uint64
 }
 
 // Standing is the state of one row on one node, during a comparison.
 type Standing struct {
-	Row     Row
+	Row     jobs.Row
 	Found   bool
 	Settled bool // the row is compared
 	Damaged bool // the row's columns do not match the stored hash

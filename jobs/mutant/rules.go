@@ -1,19 +1,17 @@
-package jobs
+// Package mutant names the rules of replication. scripts/mutants breaks each in turn, to prove that a test notices.
+package mutant
 
-// Broken exists only for this project's tests. It reports whether a replication rule is switched off,
-// and is always false, except in the tests that scripts/mutants builds.
+// Broken reports whether a rule is switched off. It is always false, except in the tests that scripts/mutants builds.
 func Broken(string) bool { return false }
 
 // Replication rules that the simulator (node/tools/sim) breaks in turn, to prove that each violation is
 // detected.
 //
 // Each comment states the correct behavior. A node's feed is its rows in commit order, numbered by lseq. The peer
-// reads the feed in batches (see Chunk), and its Cursor records how far it has read. A reset discards an invalid
+// reads the feed in batches (see jobs.Chunk), and its cursor records how far it has read. A reset discards an invalid
 // cursor, and a backfill then rereads the feed. A boot is one start of a node. The floor is the time before which
 // both nodes delete ended jobs. A write is confirmed once it is known to be on the peer's disk. To pull a result
 // is to consume it, so that it is delivered once. In the names, Copy means a row sent by gossip.
-//
-// These names exist only for this project's tests; see [Broken].
 const (
 	RuleOpenBelowFloor      = "M1"         // open rows below the floor are accepted; the mutant refuses them
 	RuleReset               = "M2"         // a reader whose cursor is no longer valid rereads the feed from the start
@@ -47,8 +45,6 @@ const (
 // Rules for blobs and claims (requests to run an attempt). A version is one state of a row. A version from the peer
 // is parked (stored, but not applied) until its blobs are fetched. An Effect acknowledges to the peer that a row is
 // applied with its blobs. See also node/tests/pairtest/mutants_test.go.
-//
-// These names exist only for this project's tests; see [Broken].
 const (
 	RuleHoldThenLook       = "C2"   // a writer protects a blob from deletion before checking that it exists
 	RuleRowThenUnlink      = "C3"   // a file is unlinked after the commit that removes its last reference
@@ -88,9 +84,7 @@ const (
 	RuleClaimAtPeer        = "L2"   // the node whose name sorts first decides the claims of both nodes
 )
 
-// Rules for the limits of kinds; see Limiter.
-//
-// These names exist only for this project's tests; see [Broken].
+// Rules for the limits of kinds; see replica.Limiter.
 const (
 	RulePermitHoldsSlot  = "K1" // a permit counts against the concurrency limit
 	RulePermitHoldsStart = "K2" // a permit counts against the rate limit
@@ -99,8 +93,6 @@ const (
 )
 
 // Rules for groups.
-//
-// These names exist only for this project's tests; see [Broken].
 const (
 	RuleOrderAgreed = "G1" // an ordered job is leased only if it is ready on both nodes
 	RulePlaceRaised = "G2" // a new job sorts after the open jobs of its group, even if the clock is behind
@@ -108,8 +100,6 @@ const (
 
 // Rules for a node that may be behind, that is, may lack rows that its peer has; see sync.State. A frame is one
 // message of the peer's reply to a feed request.
-//
-// These names exist only for this project's tests; see [Broken].
 const (
 	RuleBehindAtStart   = "B1"  // a node is behind from its start until it has read the peer's feed
 	RuleRowsAreFrames   = "B1b" // each row received counts as a sign that the peer's feed is arriving
@@ -126,8 +116,6 @@ const (
 )
 
 // Rules for a node that is slow but alive.
-//
-// These names exist only for this project's tests; see [Broken].
 const (
 	RuleFramesWhileReading = "S1" // a node sends frames while it reads the rows of a reply
 	RuleLagDelaysTimers    = "S2" // leases, claims and cron slots wait for the rows that are still in the peer's feed
@@ -135,21 +123,20 @@ const (
 	RulePausePostpones     = "S4" // a pause postpones a deadline by its own length, and never restarts it
 )
 
-// Rules for a node that stops or returns. They have no constants, which would be supported API for ever.
-//
-//	R1  a node that shuts down first finishes its open lease rounds and pulls, and the peer's pulls of its results
-//	R1b it begins no further pull
-//	R1c it reserves no further result for the peer's pulls
-//	R1d it begins no commit of a lease once its hand-over has begun
-//	R1e its hand-over waits for the commits of leases that have begun
-//	R2  after a start or a pause, a node is behind until its peer has echoed a new ack token
-//	R2b the peer echoes that token only after the lease rounds and pulls that it had begun
-//	R2c the peer takes over no hash job while it is about to echo that token
-//	R3  after a pause, a node withholds a lease that its peer has superseded
+// Rules for a node that stops or returns.
+const (
+	RuleFinishBeforeStop     = "R1"  // a node that shuts down first finishes its open lease rounds and pulls, and the peer's pulls of its results
+	RuleNoPullDuringStop     = "R1b" // it begins no further pull
+	RuleNoHoldDuringStop     = "R1c" // it reserves no further result for the peer's pulls
+	RuleNoLeaseAfterHandOver = "R1d" // it begins no commit of a lease once its hand-over has begun
+	RuleHandOverAwaitsLease  = "R1e" // its hand-over waits for the commits of leases that have begun
+	RuleRejoin               = "R2"  // after a start or a pause, a node is behind until its peer has echoed a new ack token
+	RuleEchoAfterDecisions   = "R2b" // the peer echoes that token only after the lease rounds and pulls that it had begun
+	RuleRejoiningKeepsJobs   = "R2c" // the peer takes over no hash job while it is about to echo that token
+	RuleWithholdAfterPause   = "R3"  // after a pause, a node withholds a lease that its peer has superseded
+)
 
-// Rules for the start of a job's work; see Task.Started.
-//
-// These names exist only for this project's tests; see [Broken].
+// Rules for the start of a job's work; see jobs.Task.Started.
 const (
 	RuleStartIsMerged        = "T1" // a start is merged apart from the state of the lease
 	RuleStartNeedsCurrentRow = "T2" // a node that is behind refuses a request that contains a start
@@ -157,8 +144,6 @@ const (
 
 // Rules that have no mutant. The simulator has its own code for them, so breaking them there would prove nothing
 // about a node.
-//
-// These names exist only for this project's tests; see [Broken].
 const (
 	RuleWaitBeforeCommit = "M13" // a write registers its wait for the peer's confirmation before it commits
 	RuleFollow           = "M16" // a node keeps reading the peer's feed even if gossip announces no new rows

@@ -1,9 +1,11 @@
-package jobs
+package registry
 
 import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"workmanager/jobs"
 )
 
 // A handler program is a registered program that stays running on the fleet's workers, outside the
@@ -32,41 +34,41 @@ func (p *Program) hasSameHandlers(o *Program) bool {
 	return p.Slots == o.Slots && p.PerProcess == o.PerProcess && p.MaxRSS == o.MaxRSS
 }
 
-// checkHandlers returns an *Error unless the settings for handlers are valid or absent.
+// checkHandlers returns a *jobs.Error unless the settings for handlers are valid or absent.
 func (p *Program) checkHandlers() error {
 	if !p.HasHandlers() {
 		if !p.hasSameHandlers(&Program{}) {
-			return Invalid("body", "serves", "value_error.missing", "is empty, but as, slots, per_process and max_rss apply only to a program that serves kinds: name the kinds, or leave those out")
+			return jobs.Invalid("body", "serves", "value_error.missing", "is empty, but as, slots, per_process and max_rss apply only to a program that serves kinds: name the kinds, or leave those out")
 		}
 		return nil
 	}
 
 	switch {
 	case p.As == "":
-		return Invalid("body", "as", "value_error.missing", "is empty; name the client whose jobs the handlers get, as in --as web")
+		return jobs.Invalid("body", "as", "value_error.missing", "is empty; name the client whose jobs the handlers get, as in --as web")
 	case p.Needs.Cores != 0 || p.Needs.Memory != 0:
-		return Invalid("body", "serves", "value_error.const", "cannot be combined with cores or memory: size a handler program with --slots and --max-rss")
+		return jobs.Invalid("body", "serves", "value_error.const", "cannot be combined with cores or memory: size a handler program with --slots and --max-rss")
 	case p.Needs.Arch != "":
-		return Invalid("body", "serves", "value_error.const", "cannot be combined with arch, since every instance starts every handler program: choose the fleet's instance types instead")
+		return jobs.Invalid("body", "serves", "value_error.const", "cannot be combined with arch, since every instance starts every handler program: choose the fleet's instance types instead")
 	case p.Slots < 0 || p.Slots > MaxHandlerSlots:
-		return Invalid("body", "slots", "value_error.number", "%d is not from 1 to %d", p.Slots, MaxHandlerSlots)
+		return jobs.Invalid("body", "slots", "value_error.number", "%d is not from 1 to %d", p.Slots, MaxHandlerSlots)
 	case p.PerProcess < 0 || p.PerProcess > MaxHandlerSlots:
-		return Invalid("body", "per_process", "value_error.number", "%d is not from 1 to %d", p.PerProcess, MaxHandlerSlots)
+		return jobs.Invalid("body", "per_process", "value_error.number", "%d is not from 1 to %d", p.PerProcess, MaxHandlerSlots)
 	case p.MaxRSS < 0:
-		return Invalid("body", "max_rss", "value_error.number", "%d is negative", p.MaxRSS)
+		return jobs.Invalid("body", "max_rss", "value_error.number", "%d is negative", p.MaxRSS)
 	case len(p.Serves) > MaxServedKinds:
-		return Invalid("body", "serves", "value_error.list.max_items", "has %d kinds, at most %d are allowed", len(p.Serves), MaxServedKinds)
+		return jobs.Invalid("body", "serves", "value_error.list.max_items", "has %d kinds, at most %d are allowed", len(p.Serves), MaxServedKinds)
 	}
 
 	for i, kind := range p.Serves {
-		if err := CheckKind("body", kind); err != nil {
+		if err := jobs.CheckKind("body", kind); err != nil {
 			return err
 		}
-		if Reserved(kind) {
-			return Invalid("body", "serves", "value_error.const", "the kind %s is reserved: choose another", kind)
+		if jobs.Reserved(kind) {
+			return jobs.Invalid("body", "serves", "value_error.const", "the kind %s is reserved: choose another", kind)
 		}
 		if slices.Contains(p.Serves[:i], kind) {
-			return Invalid("body", "serves", "value_error.list.unique_items", "names the kind %s twice", kind)
+			return jobs.Invalid("body", "serves", "value_error.list.unique_items", "names the kind %s twice", kind)
 		}
 	}
 

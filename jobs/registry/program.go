@@ -1,4 +1,11 @@
-package jobs
+// Package registry defines registered programs. An operator registers a program under a name. Enrolled workers
+// (workers with a worker credential) run it for any client's job that has the name as its kind.
+//
+// A registration is stored as a hidden, open job with the kind jobs.ProgramKind, and is therefore
+// replicated, backed up and restored with its files like any job.
+//
+// handlers.go has the programs that run as handlers, and backlog.go the work for which the fleet launches workers.
+package registry
 
 import (
 	"cmp"
@@ -7,17 +14,11 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"workmanager/jobs"
 )
 
-// An operator registers a program under a name. Enrolled workers (workers with a worker
-// credential) run the program for any client's job that gives the name as the job's "kind".
-//
-// A registration is stored as a hidden, open job with the kind ProgramKind, and is therefore
-// replicated, backed up and restored with its files like any job.
-
 const (
-	// ProgramKind is the kind of the jobs that store registrations.
-	ProgramKind = "@program"
 	// MaxPrograms bounds the registered versions of all programs.
 	MaxPrograms = 1000
 	// DefaultExpect is the assumed duration of a job until a duration has been measured.
@@ -29,7 +30,7 @@ type Program struct {
 	Name    string        `json:"name"`
 	Version string        `json:"version"`
 	Command []string      `json:"command"` // the first word is one of Files, or a program installed on the workers
-	Needs   Needs         `json:"needs,omitzero"`
+	Needs   jobs.Needs    `json:"needs,omitzero"`
 	Expect  time.Duration `json:"expect,omitempty"` // assumed duration of a job; 0 means DefaultExpect
 
 	// For a handler program:
@@ -40,10 +41,10 @@ type Program struct {
 	MaxRSS     int64    `json:"max_rss,omitempty"`     // bytes beyond which a process is replaced; 0 means no limit
 
 	// From the registration's job:
-	ID      ID           `json:"-"`
-	Files   []ActionFile `json:"-"`
-	By      string       `json:"-"` // the operator who registered the program
-	AddedAt time.Time    `json:"-"`
+	ID      jobs.ID           `json:"-"`
+	Files   []jobs.ActionFile `json:"-"`
+	By      string            `json:"-"` // the operator who registered the program
+	AddedAt time.Time         `json:"-"`
 }
 
 // Kind returns NAME@VERSION, the kind that selects exactly this version.
@@ -51,42 +52,42 @@ func (p *Program) Kind() string { return p.Name + "@" + p.Version }
 
 // SplitProgram returns the parts of NAME@VERSION, or of NAME.
 func SplitProgram(where, kind string) (name, version string, err error) {
-	if err := CheckKind(where, kind); err != nil {
+	if err := jobs.CheckKind(where, kind); err != nil {
 		return "", "", err
 	}
 	name, version, versioned := strings.Cut(kind, "@")
 	if strings.Trim(name, ".") == "" || versioned && version == "" || strings.Contains(version, "@") {
-		return "", "", Invalid(where, "kind", "value_error.str.regex", "%q is not NAME or NAME@VERSION, such as resize@2", kind)
+		return "", "", jobs.Invalid(where, "kind", "value_error.str.regex", "%q is not NAME or NAME@VERSION, such as resize@2", kind)
 	}
 	return name, version, nil
 }
 
 // Order returns the submission that registers the program with the given files. No worker matches NoArch, so
 // the job is never leased and stays open.
-func (p Program) Order(files []OrderFile) (Order, error) {
+func (p Program) Order(files []jobs.OrderFile) (jobs.Order, error) {
 	switch {
 	case len(p.Command) == 0 || p.Command[0] == "":
-		return Order{}, Invalid("body", "command", "value_error.missing", "is empty; its first word must be one of the files, or a program installed on the workers")
+		return jobs.Order{}, jobs.Invalid("body", "command", "value_error.missing", "is empty; its first word must be one of the files, or a program installed on the workers")
 	case slices.ContainsFunc(p.Command, func(w string) bool { return strings.ContainsRune(w, 0) }):
-		return Order{}, Invalid("body", "command", "value_error.str", "contains a zero byte, which arguments cannot contain")
-	case p.Expect < 0 || p.Expect > MaxTimeout:
-		return Order{}, Invalid("body", "expect", "value_error.duration", "%v is not from 0 to %v", p.Expect, MaxTimeout)
+		return jobs.Order{}, jobs.Invalid("body", "command", "value_error.str", "contains a zero byte, which arguments cannot contain")
+	case p.Expect < 0 || p.Expect > jobs.MaxTimeout:
+		return jobs.Order{}, jobs.Invalid("body", "expect", "value_error.duration", "%v is not from 0 to %v", p.Expect, jobs.MaxTimeout)
 	}
-	if err := cmp.Or(CheckKind("path", p.Kind()), p.Needs.Check("body"), p.checkHandlers()); err != nil {
-		return Order{}, err
+	if err := cmp.Or(jobs.CheckKind("path", p.Kind()), p.Needs.Check("body"), p.checkHandlers()); err != nil {
+		return jobs.Order{}, err
 	}
 
 	if p.HasHandlers() {
 		p.Name = handlerRowPrefix + p.Name
 	}
-	text, err := marshal(p)
-	return Order{ID: p.ID, Name: p.By, Files: files, Needs: Needs{Arch: NoArch},
-		Action: Action{Kind: ProgramKind, Program: p.Command[0], Args: []Arg{Arg(text)}}}, err
+	text, err := jobs.Marshal(p)
+	return jobs.Order{ID: p.ID, Name: p.By, Files: files, Needs: jobs.Needs{Arch: jobs.NoArch},
+		Action: jobs.Action{Kind: jobs.ProgramKind, Program: p.Command[0], Args: []jobs.Arg{jobs.Arg(text)}}}, err
 }
 
 // ProgramOf decodes a program from the stored action.
 func ProgramOf(action []byte) (p Program, err error) {
-	a, err := DecodeAction(action)
+	a, err := jobs.DecodeAction(action)
 	if err == nil && len(a.Args) == 1 {
 		err = json.Unmarshal([]byte(a.Args[0]), &p)
 	}
@@ -109,19 +110,19 @@ func (p *Program) Same(o *Program) bool {
 // Run returns the action that a worker executes for a job: the registered command followed by the
 // job's arguments, with the files of both. A job that tries to override the program gets an error.
 // Run sets Action.Steered if the client added arguments or files.
-func (p *Program) Run(job Action) (Action, error) {
-	refuse := func(what string) (Action, error) {
-		return Action{}, Errorf(CodeForbidden, "%s is a registered program, and its jobs may not choose %s: leave that out, or use a kind of your own", p.Name, what)
+func (p *Program) Run(job jobs.Action) (jobs.Action, error) {
+	refuse := func(what string) (jobs.Action, error) {
+		return jobs.Action{}, jobs.Errorf(jobs.CodeForbidden, "%s is a registered program, and its jobs may not choose %s: leave that out, or use a kind of your own", p.Name, what)
 	}
 
 	switch {
 	case job.Program != "" && job.Program != p.Name:
-		return refuse(fmt.Sprintf("another program (%q)", Clip(job.Program)))
+		return refuse(fmt.Sprintf("another program (%q)", jobs.Clip(job.Program)))
 	case len(job.Env) > 0:
 		return refuse("environment variables")
 	}
 
-	a := Action{Kind: job.Kind, Program: p.Command[0], Input: job.Input, Files: slices.Clone(p.Files), Steered: len(job.Args)+len(job.Files) > 0}
+	a := jobs.Action{Kind: job.Kind, Program: p.Command[0], Input: job.Input, Files: slices.Clone(p.Files), Steered: len(job.Args)+len(job.Files) > 0}
 	for _, f := range p.Files {
 		if IsLibrary(f.Path) {
 			a.Libraries = append(a.Libraries, f.Path)
@@ -129,7 +130,7 @@ func (p *Program) Run(job Action) (Action, error) {
 	}
 
 	for _, word := range p.Command[1:] {
-		a.Args = append(a.Args, Arg(word))
+		a.Args = append(a.Args, jobs.Arg(word))
 	}
 	a.Args = append(a.Args, job.Args...)
 
@@ -138,12 +139,12 @@ func (p *Program) Run(job Action) (Action, error) {
 			continue
 		}
 		if f.Path == a.Program || f.Path == job.Kind && f.Executable {
-			return refuse(fmt.Sprintf("a file %q that replaces the program", Clip(f.Path)))
+			return refuse(fmt.Sprintf("a file %q that replaces the program", jobs.Clip(f.Path)))
 		}
 		a.Files = append(a.Files, f)
 	}
 
-	if err := a.checkFiles(); err != nil {
+	if err := a.CheckFiles(); err != nil {
 		return refuse("files that conflict with the registered files (" + err.Error() + ")")
 	}
 
@@ -157,8 +158,8 @@ func IsLibrary(path string) bool {
 }
 
 // NeedsOf combines the program's needs with a job's. A job may raise cores and memory, and lower the timeout.
-func (p *Program) NeedsOf(job Needs) Needs {
-	n := Needs{Cores: max(p.Needs.Cores, job.Cores), Memory: max(p.Needs.Memory, job.Memory), Arch: cmp.Or(job.Arch, p.Needs.Arch), Timeout: p.Needs.Timeout}
+func (p *Program) NeedsOf(job jobs.Needs) jobs.Needs {
+	n := jobs.Needs{Cores: max(p.Needs.Cores, job.Cores), Memory: max(p.Needs.Memory, job.Memory), Arch: cmp.Or(job.Arch, p.Needs.Arch), Timeout: p.Needs.Timeout}
 	if n.Timeout == 0 || job.Timeout > 0 && job.Timeout < n.Timeout {
 		n.Timeout = job.Timeout
 	}
