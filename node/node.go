@@ -44,8 +44,8 @@ type Parts struct {
 	StoreDSN string
 	// Owner, if not nil, guards a data directory shared with other hosts.
 	Owner Owner
-	// LocalRuns is nil except for the private node.
-	LocalRuns *LocalRuns
+	// Index is nil except for the private node.
+	Index Index
 
 	cloud         func(Config) fleet.Cloud                                       // for tests: replaces the fleet's cloud
 	dial          func(ctx context.Context, addr, node string) (net.Conn, error) // for tests: replaces the network to the peer
@@ -80,7 +80,7 @@ type Node struct {
 	debug         *debugServer     // nil if off
 	lastQueueStep func() time.Time // returns when the queue's loop last ran
 	notifier      notifier
-	local         localRuns
+	index         Index
 }
 
 // New opens the resources of a node and builds its parts. Nothing starts before Run, which also closes the resources.

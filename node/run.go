@@ -96,7 +96,7 @@ func (n *Node) Run(ctx context.Context) error {
 	blobChecks := startService(func() error { return n.store.Blobs.WatchBlobs(work, n.cfg.CompareInterval) })
 	taskLoop := startService(func() error { return n.tasks.Run(work) })
 	actions := startService(func() error { return n.browser.Run(work) }) // bulk actions on jobs, such as cancel and retry
-	indexing := startService(func() error { return n.local.run(work) })
+	indexing := startService(func() error { return n.index.Run(work) })
 	localWorker := startService(func() error { return n.runLocalWorker(work) })
 	pair := startService(func() error { return n.pair.Run(replicate) })
 	peerWait := startService(func() error { return n.keepHandoverMark(work) })

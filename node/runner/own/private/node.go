@@ -18,6 +18,7 @@ import (
 	"workmanager/jobs/lib/disk"
 	"workmanager/node"
 	"workmanager/node/runner/journal"
+	"workmanager/node/runner/own/index"
 )
 
 const (
@@ -246,7 +247,8 @@ func (n *Node) host() error {
 	cfg.Limits.InputBytes = n.cfg.MaxOutput
 
 	hadChanges := HasReleaseChanges(n.cfg.Dir)
-	started, err := node.New(cfg, node.Parts{Log: n.cfg.Log, Owner: n.owner, LocalRuns: &node.LocalRuns{Dir: n.cfg.Dir, Notice: n.cfg.Notice}})
+	journals := &journalIndex{journals: index.NewJournals(n.cfg.Dir), notice: n.cfg.Notice}
+	started, err := node.New(cfg, node.Parts{Log: n.cfg.Log, Owner: n.owner, Index: journals})
 	if err != nil {
 		n.owner.unlock()
 		return err
