@@ -65,7 +65,7 @@ func FuzzShare(f *testing.F) {
 					}
 				}
 			}
-			for id, d := range s.orders().Idle {
+			for id, d := range s.instructions().Idle {
 				if d < 0 || d%time.Second != 0 {
 					t.Fatalf("%q idles for %v", id, d)
 				}

@@ -22,13 +22,13 @@ const (
 // inventory knows which instances and workers exist, and what the workers were ordered to do. The scheduler fills it
 // from the cloud's list, the backlog and the peer's state.
 type inventory struct {
-	machines       map[string]*machine // by instance
-	listing        listState
-	localWorkers   []Worker          // workers that report to this node
-	localOrders    Orders            // from this node's last decision as the leader
-	peerWorkers    map[string]Worker // workers that report to the peer
-	peerOrders     Orders            // from the peer's last decision as the leader
-	peerReportedAt time.Time         // when the peer's state last arrived
+	machines          map[string]*machine // by instance
+	listing           listState
+	localWorkers      []Worker          // workers that report to this node
+	localInstructions Instructions      // from this node's last decision as the leader
+	peerWorkers       map[string]Worker // workers that report to the peer
+	peerInstructions  Instructions      // from the peer's last decision as the leader
+	peerReportedAt    time.Time         // when the peer's state last arrived
 }
 
 // listState records how current the list of instances is.
@@ -172,7 +172,7 @@ func (inv *inventory) foreignWorkers(now time.Time) []Worker {
 // unlistedMachine returns a placeholder for an unlisted worker's machine.
 func (inv *inventory) unlistedMachine(now time.Time, w Worker) *machine {
 	m := &machine{Instance: Instance{ID: w.Instance, State: Running, Slot: -1, Gen: -1}, worker: &w}
-	if slices.Contains(inv.localOrders.Drain, m.ID) || slices.Contains(inv.peerOrders.Drain, m.ID) {
+	if slices.Contains(inv.localInstructions.Drain, m.ID) || slices.Contains(inv.peerInstructions.Drain, m.ID) {
 		m.drainAt = now
 	}
 	return m

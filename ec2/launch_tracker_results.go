@@ -212,7 +212,7 @@ func (t *launchTracker) hasShutDownItself(m *machine) bool {
 	if m.endedAt.Before(m.seenAt) {
 		return false // the peer may have given an order while this node was absent
 	}
-	_, idle := t.inventory.localOrders.Idle[m.ID]
+	_, idle := t.inventory.localInstructions.Idle[m.ID]
 	return m.Spot && m.registered && !idle && m.drainAt.IsZero() && !m.isTerminating && strings.Contains(m.Reason, "InstanceInitiatedShutdown")
 }
 

@@ -55,7 +55,7 @@ type app struct {
 	queued, ended int64
 	running       []registry.RunningJob
 	workers       map[string]*appWorker
-	given         ec2.Orders
+	given         ec2.Instructions
 }
 
 type appWorker struct {
@@ -104,7 +104,7 @@ func (a *app) Demand(context.Context) (ec2.Demand, error) {
 	return d, nil
 }
 
-func (a *app) Order(_ context.Context, o ec2.Orders) error { a.given = o; return nil }
+func (a *app) Instruct(_ context.Context, o ec2.Instructions) error { a.given = o; return nil }
 
 func (a *app) pass(d time.Duration) {
 	for range d / time.Second {

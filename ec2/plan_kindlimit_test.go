@@ -17,7 +17,7 @@ type fixedBacklog []registry.ProgramBacklog
 func (b fixedBacklog) Demand(context.Context) (ec2.Demand, error) {
 	return ec2.Demand{Programs: b}, nil
 }
-func (b fixedBacklog) Order(context.Context, ec2.Orders) error { return nil }
+func (b fixedBacklog) Instruct(context.Context, ec2.Instructions) error { return nil }
 
 // Guarantee: kind-limits.
 func TestPrograms_limitCapsLaunches(t *testing.T) {

@@ -29,7 +29,7 @@ type batch struct {
 	running       []registry.RunningJob
 	interrupted   int
 	busyAt        map[string]time.Time // of registered workers
-	given         ec2.Orders
+	given         ec2.Instructions
 }
 
 func newBatch(t *testing.T, count int64, takes time.Duration, needs jobs.Needs) *batch {
@@ -60,7 +60,7 @@ func (b *batch) Demand(context.Context) (ec2.Demand, error) {
 	return d, nil
 }
 
-func (b *batch) Order(_ context.Context, o ec2.Orders) error { b.given = o; return nil }
+func (b *batch) Instruct(_ context.Context, o ec2.Instructions) error { b.given = o; return nil }
 
 func (b *batch) pass(d time.Duration) {
 	for range d / time.Second {

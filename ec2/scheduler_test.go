@@ -47,7 +47,7 @@ type world struct {
 	quarantined map[string]string // instances whose workers are rejected
 
 	guests map[string]*guest
-	orders map[string]ec2.Orders // by the node that gave them
+	orders map[string]ec2.Instructions // by the node that gave them
 
 	serving sync.RWMutex // held for reading by requests over HTTP: one whose caller gave up may still run
 }
@@ -62,7 +62,7 @@ type guest struct {
 func newWorld(t *testing.T, seed uint64, o ec2test.Options) *world {
 	w := &world{
 		t: t, now: epoch, rng: rand.New(rand.NewPCG(seed, 7)), boot: 30 * time.Second,
-		guests: map[string]*guest{}, orders: map[string]ec2.Orders{}, quarantined: map[string]string{},
+		guests: map[string]*guest{}, orders: map[string]ec2.Instructions{}, quarantined: map[string]string{},
 	}
 	o.Now, o.Rand = func() time.Time { return w.now }, rand.New(rand.NewPCG(seed, 8))
 	if o.Zones == nil {
@@ -124,7 +124,7 @@ func (w *world) addPrograms(d *ec2.Demand) {
 	}
 }
 
-func (b *backlog) Order(_ context.Context, o ec2.Orders) error {
+func (b *backlog) Instruct(_ context.Context, o ec2.Instructions) error {
 	b.w.orders[b.node] = o
 	return nil
 }

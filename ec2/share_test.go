@@ -178,7 +178,7 @@ type callers []ec2.Worker
 func (c callers) Demand(context.Context) (ec2.Demand, error) {
 	return ec2.Demand{Open: &jobs.Sizes{}, Workers: c}, nil
 }
-func (c callers) Order(context.Context, ec2.Orders) error { return nil }
+func (c callers) Instruct(context.Context, ec2.Instructions) error { return nil }
 
 // TestFleet_of_a_dead_node: a process of the other node calls here once that is dead.
 // When it has ended nobody sees that, and it is soon listed no more, at either node.

@@ -18,8 +18,8 @@ type ActionFile struct {
 	Executable bool   `json:"executable,omitempty"`
 }
 
-// OrderFile is a file attached to a submission.
-type OrderFile struct {
+// TaskSpecFile is a file attached to a submission.
+type TaskSpecFile struct {
 	Path       string
 	Executable bool
 	Upload     Upload

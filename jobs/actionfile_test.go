@@ -16,11 +16,11 @@ func (u upload) Content() jobs.Content {
 }
 func (upload) Release() {}
 
-func withFiles(program string, paths ...string) *jobs.Order {
-	o := &jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k", Program: program}}
+func withFiles(program string, paths ...string) *jobs.TaskSpec {
+	o := &jobs.TaskSpec{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k", Program: program}}
 	for _, p := range paths {
 		name, executable := strings.CutSuffix(p, "*")
-		o.Files = append(o.Files, jobs.OrderFile{Path: name, Executable: executable, Upload: upload(name)})
+		o.Files = append(o.Files, jobs.TaskSpecFile{Path: name, Executable: executable, Upload: upload(name)})
 	}
 	return o
 }

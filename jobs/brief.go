@@ -18,7 +18,7 @@ type Brief struct {
 	Action  []byte // canonical JSON, whose SHA-512 is Job.V1
 	Input   int64  // size of the input, in bytes
 
-	RunAt      time.Time // see Order
+	RunAt      time.Time // see TaskSpec
 	MaxBackoff time.Duration
 	Group      Group
 	Headers    map[string]string
@@ -32,11 +32,11 @@ type Brief struct {
 	inputs []Content // input first, then files; set by Read
 }
 
-func NewBrief(o *Order, action []byte) *Brief {
-	b := &Brief{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Action: action, RunAt: o.StartAfter(time.Time{}), MaxBackoff: o.MaxBackoff, Group: o.Group}
-	b.Headers = o.Headers
-	if o.Input != nil {
-		b.Input = o.Input.Content().Size
+func NewBrief(spec *TaskSpec, action []byte) *Brief {
+	b := &Brief{Name: spec.Name, Tags: spec.Tags, Retries: spec.Retries, Needs: spec.Needs, Action: action, RunAt: spec.StartAfter(time.Time{}), MaxBackoff: spec.MaxBackoff, Group: spec.Group}
+	b.Headers = spec.Headers
+	if spec.Input != nil {
+		b.Input = spec.Input.Content().Size
 	}
 	return b
 }

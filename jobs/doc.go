@@ -98,7 +98,7 @@
 //
 // Program jobs:
 //
-//	task.go        Order (a submission, with its options and their checks), Task, Action and Phase
+//	task.go        TaskSpec, with the options and their checks; Task, Action and Phase
 //	actionfile.go  checks attached files; plainaction.go encodes simple actions quickly
 //	headers.go     checks and merges the headers that a job carries to its handler
 //	needs.go       a job's resource requirements

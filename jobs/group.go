@@ -15,7 +15,7 @@ const MaxGroupBytes = 255
 type Group struct {
 	Key  string    `json:"key"`
 	Mode GroupMode `json:"mode,omitempty"`
-	// Place is the job's sort key within the group; IDs break ties. The store sets it, unless an Order has one.
+	// Place is the job's sort key within the group; IDs break ties. The store sets it, unless a TaskSpec has one.
 	Place int64 `json:"place,omitempty"`
 }
 
@@ -49,14 +49,14 @@ func (g Group) Check(where string) error {
 // checkGroup returns an *Error if the group of a submission is invalid, or conflicts with its other options.
 // The submitter cannot lease a job of a group. A local-only job (NoArch), which no worker may lease either,
 // would therefore block the group forever.
-func (o *Order) checkGroup() error {
+func (spec *TaskSpec) checkGroup() error {
 	switch {
-	case o.Group.Key != "" && o.TTL > 0:
+	case spec.Group.Key != "" && spec.TTL > 0:
 		return Invalid("query", "lease", "value_error.const", "a job of a group cannot be leased on submission; remove lease, as in POST /v1/kinds/mail/jobs?group=acct-7")
-	case o.Group.Key != "" && o.Needs.Arch == NoArch:
+	case spec.Group.Key != "" && spec.Needs.Arch == NoArch:
 		return Invalid("body", "arch", "value_error.const", "a job of a group needs a worker, and none matches %q; remove arch, as in POST /v1/kinds/mail/jobs?group=acct-7", NoArch)
 	}
-	return o.Group.Check("body")
+	return spec.Group.Check("body")
 }
 
 // IsOrdered reports whether a job waits for others of its group: whether it is Ordered or Unique.

@@ -162,7 +162,7 @@ type Outcome struct {
 	Job Job
 	// Existed means that an earlier submission with the same idempotency key created the job.
 	Existed bool
-	// Ticket identifies the lease that an Order requested. It is empty if no lease was granted.
+	// Ticket identifies the lease that a TaskSpec requested. It is empty if no lease was granted.
 	Ticket string
 	// LSeq is the position of the job's row in this node's feed.
 	LSeq       LSeq

@@ -29,19 +29,19 @@ func DefaultsOf(limits []KindLimit, kind string) (d KindDefaults) {
 	return d
 }
 
-// Apply sets the options that o omits. A job that no worker can lease, such as a local job of a run, stays as it is.
-func (d KindDefaults) Apply(o *Order) {
-	if o.Needs.Arch == NoArch {
+// Apply sets the options that spec omits. A job that no worker can lease, such as a local job of a run, stays as it is.
+func (d KindDefaults) Apply(spec *TaskSpec) {
+	if spec.Needs.Arch == NoArch {
 		return
 	}
 
-	if o.OmitsRetries && d.Retries != nil {
-		o.Retries = *d.Retries
+	if spec.OmitsRetries && d.Retries != nil {
+		spec.Retries = *d.Retries
 	}
-	if o.OmitsTimeout {
-		o.Needs.Timeout = d.Timeout
+	if spec.OmitsTimeout {
+		spec.Needs.Timeout = d.Timeout
 	}
-	o.MaxBackoff = cmp.Or(o.MaxBackoff, d.MaxBackoff)
+	spec.MaxBackoff = cmp.Or(spec.MaxBackoff, d.MaxBackoff)
 }
 
 // encode returns the defaults as arguments of a stored limit. Releases before 0.18.0 ignore them.

@@ -60,14 +60,14 @@ func (l KindLimit) Check(where string) error {
 	return nil
 }
 
-// Order returns the submission that stores the limit.
-func (l KindLimit) Order() Order {
+// TaskSpec returns the submission that stores the limit.
+func (l KindLimit) TaskSpec() TaskSpec {
 	args := []Arg{Arg(l.Kind), Arg(strconv.Itoa(l.Concurrency)), Arg(l.Rate.String())}
 	if l.Fair {
 		args = append(args, fairArg)
 	}
 	args = append(args, l.Defaults.encode()...)
-	return Order{ID: l.ID, Name: l.By, Needs: Needs{Arch: NoArch}, Action: Action{Kind: LimitKind, Args: args}}
+	return TaskSpec{ID: l.ID, Name: l.By, Needs: Needs{Arch: NoArch}, Action: Action{Kind: LimitKind, Args: args}}
 }
 
 // KindLimitOf decodes a limit from the stored action. It ignores arguments that a later release may add.

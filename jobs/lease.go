@@ -35,8 +35,8 @@ type Capacity struct {
 	Wait time.Duration
 }
 
-// Orders are a node's commands to a worker, other than leases.
-type Orders struct {
+// Instructions are a node's commands to a worker, other than leases.
+type Instructions struct {
 	// Drain means: take no more leases, release the current ones, and exit.
 	Drain bool
 	// Idle is how long the worker may run without a lease. 0 keeps the worker's own setting, and IdleForEver means no limit.

@@ -32,9 +32,9 @@ type Pause struct {
 	At     time.Time
 }
 
-// Order returns the submission that stores the pause.
-func (p Pause) Order() Order {
-	return Order{ID: p.ID, Name: p.By, Needs: Needs{Arch: NoArch}, Action: Action{Kind: PauseKind, Args: []Arg{Arg(p.Kind), Arg(p.Reason)}}}
+// TaskSpec returns the submission that stores the pause.
+func (p Pause) TaskSpec() TaskSpec {
+	return TaskSpec{ID: p.ID, Name: p.By, Needs: Needs{Arch: NoArch}, Action: Action{Kind: PauseKind, Args: []Arg{Arg(p.Kind), Arg(p.Reason)}}}
 }
 
 // PauseOf decodes a pause from the stored action.

@@ -12,7 +12,7 @@ import (
 const (
 	// MaxDelay is how far in the future a job may be scheduled.
 	MaxDelay = 366 * 24 * time.Hour
-	// MaxRetryDelay bounds Order.MaxBackoff and TaskReport.RetryAfter.
+	// MaxRetryDelay bounds TaskSpec.MaxBackoff and TaskReport.RetryAfter.
 	MaxRetryDelay = MaxTaskLease
 	// DefaultMaxBackoff is the longest delay before a retry, unless the job sets another.
 	DefaultMaxBackoff = time.Minute
@@ -25,8 +25,8 @@ const (
 func (t Task) IsDelayed() bool { return t.Phase == Scheduled || t.Phase == Paused }
 
 // StartAfter returns the job's scheduled start as stored, or the zero time unless it is after now.
-func (o *Order) StartAfter(now time.Time) time.Time {
-	at := o.RunAt.Truncate(time.Microsecond).UTC()
+func (spec *TaskSpec) StartAfter(now time.Time) time.Time {
+	at := spec.RunAt.Truncate(time.Microsecond).UTC()
 	if !at.After(now) {
 		return time.Time{}
 	}

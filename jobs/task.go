@@ -181,8 +181,8 @@ func DecodeAction(b []byte) (Action, error) {
 	return a, nil
 }
 
-// Order is a request to submit a program job.
-type Order struct {
+// TaskSpec is a request to submit a program job.
+type TaskSpec struct {
 	ID       ID
 	Owner    string
 	Name     string
@@ -190,9 +190,9 @@ type Order struct {
 	Priority int
 	Retries  int // automatic retries after a failure
 	Needs    Needs
-	Action   Action      // Order.Job sets Action.Input and Action.Files from the fields below
-	Input    Upload      // nil means empty
-	Files    []OrderFile // attached files
+	Action   Action         // TaskSpec.Job sets Action.Input and Action.Files from the fields below
+	Input    Upload         // nil means empty
+	Files    []TaskSpecFile // attached files
 
 	RunAt      time.Time     // the earliest start; zero or a past time means now
 	MaxBackoff time.Duration // the longest delay before a retry; 0 means the kind's default, or DefaultMaxBackoff
@@ -214,57 +214,57 @@ type Order struct {
 }
 
 // Check returns the error that Job would return. It builds no action if the job has only a kind and an input.
-func (o *Order) Check() error {
-	if len(o.Files) > 0 || !o.Action.isPlain() { // the action may be too large
-		_, _, err := o.Job()
+func (spec *TaskSpec) Check() error {
+	if len(spec.Files) > 0 || !spec.Action.isPlain() { // the action may be too large
+		_, _, err := spec.Job()
 		return err
 	}
-	if err := o.checkFields(&o.Action); err != nil {
+	if err := spec.checkFields(&spec.Action); err != nil {
 		return err
 	}
-	_, err := New(o.ID, Value{}, 1, o.Priority)
+	_, err := New(spec.ID, Value{}, 1, spec.Priority)
 	return err
 }
 
 // Job returns the job's row and canonical action.
-func (o *Order) Job() (Job, []byte, error) {
-	a := o.Action
-	if o.Input != nil && o.Input.Content().Size > 0 {
-		a.Input = o.Input.Content().Sum.String()
+func (spec *TaskSpec) Job() (Job, []byte, error) {
+	a := spec.Action
+	if spec.Input != nil && spec.Input.Content().Size > 0 {
+		a.Input = spec.Input.Content().Sum.String()
 	}
 	a.Files = nil
-	for _, f := range o.Files {
+	for _, f := range spec.Files {
 		c := f.Upload.Content()
 		a.Files = append(a.Files, ActionFile{Path: f.Path, Sum: c.Sum.String(), Size: c.Size, Executable: f.Executable})
 	}
 	slices.SortFunc(a.Files, func(a, b ActionFile) int { return strings.Compare(a.Path, b.Path) })
-	if err := o.checkFields(&a); err != nil {
+	if err := spec.checkFields(&a); err != nil {
 		return Job{}, nil, err
 	}
 	text, err := a.Encode()
 	if err != nil {
 		return Job{}, nil, err
 	}
-	j, err := New(o.ID, sha512.Sum512(text), 1, o.Priority)
-	j.Kind, j.Owner = a.Kind, o.Owner
+	j, err := New(spec.ID, sha512.Sum512(text), 1, spec.Priority)
+	j.Kind, j.Owner = a.Kind, spec.Owner
 	return j, text, err
 }
 
-// checkFields validates an order and its action a, apart from the priority and the action's size.
-func (o *Order) checkFields(a *Action) error {
-	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", o.Name), o.Tags.Check("body"), o.checkGroup(), a.CheckFiles(), CheckHeaders("body", o.Headers)} {
+// checkFields validates a spec and its action a, apart from the priority and the action's size.
+func (spec *TaskSpec) checkFields(a *Action) error {
+	for _, err := range []error{CheckStoredKind("body", a.Kind), CheckName("body", spec.Name), spec.Tags.Check("body"), spec.checkGroup(), a.CheckFiles(), CheckHeaders("body", spec.Headers)} {
 		if err != nil {
 			return err
 		}
 	}
-	if err := o.Needs.Check("body"); err != nil {
+	if err := spec.Needs.Check("body"); err != nil {
 		return err
 	}
-	if o.Retries < 0 || o.Retries > MaxRetries {
-		return Invalid("body", "retries", "value_error.number", "%d is not from 0 to %d", o.Retries, MaxRetries)
+	if spec.Retries < 0 || spec.Retries > MaxRetries {
+		return Invalid("body", "retries", "value_error.number", "%d is not from 0 to %d", spec.Retries, MaxRetries)
 	}
-	if o.MaxBackoff < 0 || o.MaxBackoff > MaxRetryDelay {
-		return Invalid("body", "max_backoff", "value_error.duration", "%v is not from 0 to %v", o.MaxBackoff, MaxRetryDelay)
+	if spec.MaxBackoff < 0 || spec.MaxBackoff > MaxRetryDelay {
+		return Invalid("body", "max_backoff", "value_error.duration", "%v is not from 0 to %v", spec.MaxBackoff, MaxRetryDelay)
 	}
 	return nil
 }
@@ -286,8 +286,8 @@ type Task struct {
 	Needs      Needs   `json:"needs,omitzero"`
 	Tries      []Try   `json:"tries,omitempty"` // the latest finished attempts, oldest first
 
-	RunAt      time.Time     `json:"run_at,omitzero"`       // see Order.RunAt
-	MaxBackoff time.Duration `json:"max_backoff,omitempty"` // see Order.MaxBackoff
+	RunAt      time.Time     `json:"run_at,omitzero"`       // see TaskSpec.RunAt
+	MaxBackoff time.Duration `json:"max_backoff,omitempty"` // see TaskSpec.MaxBackoff
 	Snoozed    bool          `json:"snoozed,omitempty"`     // the phase Paused is a snooze, not a retry delay
 	ReadyAt    time.Time     `json:"ready_at,omitzero"`     // when the latest delay or hold ended at this node
 	TimeoutAt  time.Time     `json:"timeout_at,omitzero"`   // when the node fails the current attempt; zero means never
@@ -295,7 +295,7 @@ type Task struct {
 	Group    Group `json:"group,omitzero"`
 	Replaced bool  `json:"replaced,omitempty"` // cancelled in favor of a later unique job
 
-	// Headers is Order.Headers, until the job's input is deleted. Only a lease may show them.
+	// Headers is TaskSpec.Headers, until the job's input is deleted. Only a lease may show them.
 	Headers map[string]string `json:"headers,omitempty"`
 
 	// Unstarted counts the leases that were released before any handler or program saw the job.

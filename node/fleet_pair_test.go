@@ -46,14 +46,14 @@ func (testCloudOf) End() error { return nil }
 
 // callAs calls the node once as the worker of an instance, and returns its leases and
 // orders.
-func callAs(t *testing.T, s *testNode, instance string) (leases int, o jobs.Orders) {
+func callAs(t *testing.T, s *testNode, instance string) (leases int, o jobs.Instructions) {
 	t.Helper()
 	w := jobs.Worker{Name: instance, Instance: "x", Cores: 1, Lanes: 8, Rate: 1e6}
 	got, err := s.queue.Lease(t.Context(), w, jobs.Capacity{Jobs: 1, Iterations: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return len(got), s.queue.Orders(w)
+	return len(got), s.queue.Instructions(w)
 }
 
 func newFleetPair(t *testing.T) *nodePair {

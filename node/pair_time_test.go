@@ -21,10 +21,10 @@ func (d *nodePair) leaseProgramJob(s *testNode) jobs.Outcome {
 	ctx := d.t.Context()
 	input := jobstest.Must(s.tasks.Blobs.Receive(ctx, strings.NewReader(rand.Text())))
 	defer input.Release()
-	order := jobs.Order{ID: jobstest.Must(s.newID(ctx, "")), Action: jobs.Action{Kind: "k"}, Input: input, Worker: "w", TTL: time.Hour}
+	order := jobs.TaskSpec{ID: jobstest.Must(s.newID(ctx, "")), Action: jobs.Action{Kind: "k"}, Input: input, Worker: "w", TTL: time.Hour}
 	var out []jobs.Outcome
 	d.until("a submit", func() bool {
-		out, _ = s.tasks.Dispatcher.Submit(ctx, []jobs.Order{order}, jobs.AckDefault)
+		out, _ = s.tasks.Dispatcher.Submit(ctx, []jobs.TaskSpec{order}, jobs.AckDefault)
 		return out != nil
 	})
 	d.until("the job at both", func() bool { return d.onDisk(d.a, order.ID, jobs.Open) && d.onDisk(d.b, order.ID, jobs.Open) })

@@ -164,7 +164,7 @@ func TestQuarantine_appliesAtBothNodes(t *testing.T) {
 		}
 		refused := func(s *testNode) bool {
 			d.until("the node may lease", s.pair.MayLease)
-			return s.queue.Orders(w).Quarantined != "" && len(lease(s, w)) == 0
+			return s.queue.Instructions(w).Quarantined != "" && len(lease(s, w)) == 0
 		}
 		ids := d.enqueue(d.a, 1, 1000, jobs.AckDefault)
 		var l jobs.Lease

@@ -71,12 +71,12 @@ func newLoadedNode(tb testing.TB, load kindsLoad, kinds int) *loadedNode {
 }
 
 func (n *loadedNode) submitToEachKind(owner string, kinds int) (ids []jobs.ID) {
-	var orders []jobs.Order
+	var orders []jobs.TaskSpec
 	for i := range kinds {
 		n.lastID++
 		id, kind := jobs.KeyID("", "", fmt.Sprint(n.lastID)), fmt.Sprint("k", i)
 		ids = append(ids, id)
-		orders = append(orders, jobs.Order{ID: id, Owner: owner, Action: jobs.Action{Kind: kind}, Group: jobs.Group{Key: kind}})
+		orders = append(orders, jobs.TaskSpec{ID: id, Owner: owner, Action: jobs.Action{Kind: kind}, Group: jobs.Group{Key: kind}})
 	}
 	outcomes, err := n.tasks.Dispatcher.Submit(n.tb.Context(), orders, jobs.AckDefault)
 	jobstest.Check(n.tb, err)

@@ -18,9 +18,9 @@ func TestStatus_renewalsAreNotUnreplicatedJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newNodePair(t, false, nil)
 		ctx, a := t.Context(), d.a
-		var batch []jobs.Order
+		var batch []jobs.TaskSpec
 		for i := range byte(10) {
-			batch = append(batch, jobs.Order{ID: jobs.ID{i + 1}, Action: jobs.Action{Kind: "k"}})
+			batch = append(batch, jobs.TaskSpec{ID: jobs.ID{i + 1}, Action: jobs.Action{Kind: "k"}})
 		}
 		jobstest.Must(a.tasks.Dispatcher.Submit(ctx, batch, jobs.AckDefault))
 		l := jobstest.Must(a.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: "k", Worker: "w", TTL: time.Minute, Wait: 10 * time.Second}))
@@ -34,7 +34,7 @@ func TestStatus_renewalsAreNotUnreplicatedJobs(t *testing.T) {
 		if got := jobstest.Must(a.status.Status(ctx)).Peer.UnderReplicated; got != 0 || changes < 5 {
 			t.Errorf("%d unreplicated jobs after %d renewals, want 0", got, changes)
 		}
-		jobstest.Must(a.tasks.Dispatcher.Submit(ctx, []jobs.Order{{ID: jobs.ID{99}, Action: jobs.Action{Kind: "new"}}}, jobs.AckDefault))
+		jobstest.Must(a.tasks.Dispatcher.Submit(ctx, []jobs.TaskSpec{{ID: jobs.ID{99}, Action: jobs.Action{Kind: "new"}}}, jobs.AckDefault))
 		jobstest.Must(a.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: "new", Worker: "w", TTL: time.Minute, Wait: 10 * time.Second}))
 		if got := jobstest.Must(a.status.Status(ctx)).Peer.UnderReplicated; got != 1 {
 			t.Errorf("%d unreplicated jobs after one was submitted and leased, want 1", got)

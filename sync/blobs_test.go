@@ -34,7 +34,7 @@ func (n *comparedNode) fetchAll(tries int) (failed int) {
 func TestBlobs_jobIsAppliedAfterItsBlobsArrive(t *testing.T) {
 	ctx := t.Context()
 	p := newComparedPair(t)
-	o := jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}}
+	o := jobs.TaskSpec{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}}
 	input := strings.Repeat("the input ", 100_000)
 	for i, text := range []string{input, "small", strings.Repeat("a file ", 10_000), ""} {
 		u, err := p.a.Blobs.Upload(ctx, strings.NewReader(text), 1<<30)
@@ -46,9 +46,9 @@ func TestBlobs_jobIsAppliedAfterItsBlobsArrive(t *testing.T) {
 			o.Input = u
 			continue
 		}
-		o.Files = append(o.Files, jobs.OrderFile{Path: strings.Repeat("f", i), Upload: u})
+		o.Files = append(o.Files, jobs.TaskSpecFile{Path: strings.Repeat("f", i), Upload: u})
 	}
-	if out, err := p.a.TaskTable.Submit(ctx, []jobs.Order{o}); err != nil || out[0].Err != nil {
+	if out, err := p.a.TaskTable.Submit(ctx, []jobs.TaskSpec{o}); err != nil || out[0].Err != nil {
 		t.Fatal(out, err)
 	}
 	p.feed()
@@ -117,7 +117,7 @@ func TestBlobs_lostInputCanBeResubmitted(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer u.Release()
-		out, err := n.TaskTable.Submit(ctx, []jobs.Order{{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}, Input: u}})
+		out, err := n.TaskTable.Submit(ctx, []jobs.TaskSpec{{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}, Input: u}})
 		if err != nil || out[0].Err != nil {
 			t.Fatal(out, err)
 		}
@@ -144,7 +144,7 @@ func (n *comparedNode) submitProgram(id jobs.ID, name, input string) {
 		n.p.t.Fatal(err)
 	}
 	defer u.Release()
-	if _, err := n.TaskTable.Submit(context.Background(), []jobs.Order{{ID: id, Name: name, Action: jobs.Action{Kind: "k"}, Input: u}}); err != nil {
+	if _, err := n.TaskTable.Submit(context.Background(), []jobs.TaskSpec{{ID: id, Name: name, Action: jobs.Action{Kind: "k"}, Input: u}}); err != nil {
 		n.p.t.Fatal(err)
 	}
 }

@@ -59,7 +59,7 @@ func (w *simulation) Terminate(_ context.Context, ids []string) error {
 	return nil
 }
 
-func (w *simulation) Order(_ context.Context, o ec2.Orders) error {
+func (w *simulation) Instruct(_ context.Context, o ec2.Instructions) error {
 	for _, m := range w.alive {
 		m.idleTimeout = w.rule.Idle
 		if timeout, ok := o.Idle[m.ID]; ok {

@@ -56,8 +56,8 @@ func (b *Backlog) Demand(ctx context.Context) (ec2.Demand, error) {
 	return d, err
 }
 
-// Order ends the workers that are to drain.
-func (b *Backlog) Order(_ context.Context, o ec2.Orders) error {
+// Instruct ends the workers that are to drain.
+func (b *Backlog) Instruct(_ context.Context, o ec2.Instructions) error {
 	if len(o.Drain) == 0 {
 		return nil
 	}

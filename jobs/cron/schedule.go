@@ -88,11 +88,11 @@ func (j *SlotJob) IsReplaced() bool { return j.Rank == jobs.Cancelled && j.Task.
 
 // ApplyDefaults sets the options that the schedule omits to those that its next job would get.
 func (s *Status) ApplyDefaults(d jobs.KindDefaults) {
-	o := s.ManualJob(jobs.ID{})
-	d.Apply(&o)
-	s.Retries = o.Retries
-	s.Timeout = o.Needs.Timeout
-	s.MaxBackoff = o.MaxBackoff
+	spec := s.ManualJob(jobs.ID{})
+	d.Apply(&spec)
+	s.Retries = spec.Retries
+	s.Timeout = spec.Needs.Timeout
+	s.MaxBackoff = spec.MaxBackoff
 }
 
 // IsFailing reports whether the latest slot has no job, or the newest job that ended has failed or was replaced.
@@ -138,9 +138,9 @@ func (s *Schedule) Backdated(now time.Time, rand io.Reader) (Schedule, error) {
 }
 
 // Row returns the submission that stores s.
-func (s *Schedule) Row() jobs.Order {
+func (s *Schedule) Row() jobs.TaskSpec {
 	action := jobs.Action{Kind: jobs.CronKind, Args: []jobs.Arg{jobs.Arg(encode(s))}}
-	return jobs.Order{ID: s.ID, Needs: jobs.Needs{Arch: jobs.NoArch}, Action: action}
+	return jobs.TaskSpec{ID: s.ID, Needs: jobs.Needs{Arch: jobs.NoArch}, Action: action}
 }
 
 func encode(v any) []byte {
@@ -166,9 +166,9 @@ func Decode(id jobs.ID, action []byte) (Schedule, error) {
 
 // Job returns the submission of a slot's job, without its input. The job's name is also its idempotency
 // key, so both nodes submit the same job. No client's key collides, because those have no spaces.
-func (s *Schedule) Job(cluster string, slot Slot) jobs.Order {
+func (s *Schedule) Job(cluster string, slot Slot) jobs.TaskSpec {
 	name := s.SlotPrefix() + slot.Local + " " + s.Zone
-	return s.order(jobs.KeyID(cluster, s.Owner, name), name, jobs.Group{Mode: jobs.Unique, Place: slot.At.UnixMicro()})
+	return s.spec(jobs.KeyID(cluster, s.Owner, name), name, jobs.Group{Mode: jobs.Unique, Place: slot.At.UnixMicro()})
 }
 
 // SlotPrefix returns the prefix of the names of the slots' jobs.
@@ -176,14 +176,14 @@ func (s *Schedule) SlotPrefix() string { return "cron " + s.Name + " " }
 
 // ManualJob returns the submission of a job that belongs to no slot, without its input. Unless jobs may overlap, it
 // runs in order with the slots' jobs, in their group, but neither replaces a waiting job nor is replaced by a later one.
-func (s *Schedule) ManualJob(id jobs.ID) jobs.Order {
-	return s.order(id, "schedule run "+s.Name, jobs.Group{Mode: jobs.Ordered})
+func (s *Schedule) ManualJob(id jobs.ID) jobs.TaskSpec {
+	return s.spec(id, "schedule run "+s.Name, jobs.Group{Mode: jobs.Ordered})
 }
 
-// order returns the submission of one of the schedule's jobs. Unless s.Overlap is set, the job joins the schedule's
+// spec returns the submission of one of the schedule's jobs. Unless s.Overlap is set, the job joins the schedule's
 // group; g.Mode and g.Place then give its mode and its position there.
-func (s *Schedule) order(id jobs.ID, name string, g jobs.Group) jobs.Order {
-	o := jobs.Order{
+func (s *Schedule) spec(id jobs.ID, name string, g jobs.Group) jobs.TaskSpec {
+	spec := jobs.TaskSpec{
 		ID: id, Owner: s.Owner, Name: name, Tags: jobs.Tags{Label: s.Label},
 		Priority: s.Priority, Retries: s.Retries, Needs: jobs.Needs{Timeout: s.Timeout}, MaxBackoff: s.MaxBackoff,
 		OmitsRetries: s.OmitsRetries, OmitsTimeout: s.Timeout == 0 && !s.HasNoTimeout,
@@ -191,9 +191,9 @@ func (s *Schedule) order(id jobs.ID, name string, g jobs.Group) jobs.Order {
 	}
 	if !s.Overlap {
 		g.Key = "cron:" + s.Name
-		o.Group = g
+		spec.Group = g
 	}
-	return o
+	return spec
 }
 
 // Origin returns the schedule and the slot, with its zone, that made a job with the given name.

@@ -62,26 +62,26 @@ func SplitProgram(where, kind string) (name, version string, err error) {
 	return name, version, nil
 }
 
-// Order returns the submission that registers the program with the given files. No worker matches NoArch, so
+// TaskSpec returns the submission that registers the program with the given files. No worker matches NoArch, so
 // the job is never leased and stays open.
-func (p Program) Order(files []jobs.OrderFile) (jobs.Order, error) {
+func (p Program) TaskSpec(files []jobs.TaskSpecFile) (jobs.TaskSpec, error) {
 	switch {
 	case len(p.Command) == 0 || p.Command[0] == "":
-		return jobs.Order{}, jobs.Invalid("body", "command", "value_error.missing", "is empty; its first word must be one of the files, or a program installed on the workers")
+		return jobs.TaskSpec{}, jobs.Invalid("body", "command", "value_error.missing", "is empty; its first word must be one of the files, or a program installed on the workers")
 	case slices.ContainsFunc(p.Command, func(w string) bool { return strings.ContainsRune(w, 0) }):
-		return jobs.Order{}, jobs.Invalid("body", "command", "value_error.str", "contains a zero byte, which arguments cannot contain")
+		return jobs.TaskSpec{}, jobs.Invalid("body", "command", "value_error.str", "contains a zero byte, which arguments cannot contain")
 	case p.Expect < 0 || p.Expect > jobs.MaxTimeout:
-		return jobs.Order{}, jobs.Invalid("body", "expect", "value_error.duration", "%v is not from 0 to %v", p.Expect, jobs.MaxTimeout)
+		return jobs.TaskSpec{}, jobs.Invalid("body", "expect", "value_error.duration", "%v is not from 0 to %v", p.Expect, jobs.MaxTimeout)
 	}
 	if err := cmp.Or(jobs.CheckKind("path", p.Kind()), p.Needs.Check("body"), p.checkHandlers()); err != nil {
-		return jobs.Order{}, err
+		return jobs.TaskSpec{}, err
 	}
 
 	if p.HasHandlers() {
 		p.Name = handlerRowPrefix + p.Name
 	}
 	text, err := jobs.Marshal(p)
-	return jobs.Order{ID: p.ID, Name: p.By, Files: files, Needs: jobs.Needs{Arch: jobs.NoArch},
+	return jobs.TaskSpec{ID: p.ID, Name: p.By, Files: files, Needs: jobs.Needs{Arch: jobs.NoArch},
 		Action: jobs.Action{Kind: jobs.ProgramKind, Program: p.Command[0], Args: []jobs.Arg{jobs.Arg(text)}}}, err
 }
 

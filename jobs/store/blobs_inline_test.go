@@ -219,7 +219,7 @@ func TestInline_inputSurvivesTheLossOfAnAttachedFile(t *testing.T) {
 	input, file := strings.Repeat("x", mediumInput), strings.Repeat("y", blobstore.MediumBytes+1)
 	order := s.order("ann", "mail", "")
 	order.Input = s.upload(input)
-	order.Files = []jobs.OrderFile{{Path: "file", Upload: s.upload(file)}}
+	order.Files = []jobs.TaskSpecFile{{Path: "file", Upload: s.upload(file)}}
 	s.want("", order)
 	order.Input.Release()
 	order.Files[0].Upload.Release()
@@ -268,7 +268,7 @@ func TestInline_seededJobsKeepTheirBlobsAndTheCount(t *testing.T) {
 				order := s.order("", "mail", "")
 				order.Input = s.upload(input)
 				if op == 1 {
-					order.Files = []jobs.OrderFile{{Path: "file", Upload: s.upload(blob())}}
+					order.Files = []jobs.TaskSpecFile{{Path: "file", Upload: s.upload(blob())}}
 				}
 				s.want("", order)
 				for _, u := range uploadsOf(&order) {

@@ -39,7 +39,7 @@ func (s keptInputStore) submit(input string, files ...string) jobs.ID {
 	for _, blob := range files {
 		u := s.upload(blob)
 		defer u.Release()
-		order.Files = append(order.Files, jobs.OrderFile{Path: blob, Upload: u})
+		order.Files = append(order.Files, jobs.TaskSpecFile{Path: blob, Upload: u})
 	}
 	s.want("", order)
 	return order.ID

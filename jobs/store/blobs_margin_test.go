@@ -60,7 +60,7 @@ func (s *marginStore) newBlob(size int) *strings.Reader {
 }
 
 // submit submits a job with a new input.
-func (s *marginStore) submit(owner string, size int, files ...jobs.OrderFile) (jobs.ID, error) {
+func (s *marginStore) submit(owner string, size int, files ...jobs.TaskSpecFile) (jobs.ID, error) {
 	input, err := s.Blobs.Upload(s.t.Context(), s.newBlob(size), roomyDisk)
 	if err != nil {
 		return jobs.ID{}, err
@@ -69,11 +69,11 @@ func (s *marginStore) submit(owner string, size int, files ...jobs.OrderFile) (j
 	return s.submitUpload(owner, input, files...)
 }
 
-func (s *marginStore) submitUpload(owner string, input *Upload, files ...jobs.OrderFile) (jobs.ID, error) {
+func (s *marginStore) submitUpload(owner string, input *Upload, files ...jobs.TaskSpecFile) (jobs.ID, error) {
 	o := s.order(owner, "k", "")
 	o.Input = input
 	o.Files = files
-	_, err := s.TaskTable.Submit(s.t.Context(), []jobs.Order{o})
+	_, err := s.TaskTable.Submit(s.t.Context(), []jobs.TaskSpec{o})
 	return o.ID, err
 }
 
@@ -88,7 +88,7 @@ func (s *marginStore) followUp(owner string, size int) error {
 
 	o := s.order(owner, "k", "")
 	o.Input = input
-	_, err = s.TaskTable.Submit(ctx, []jobs.Order{o})
+	_, err = s.TaskTable.Submit(ctx, []jobs.TaskSpec{o})
 	return err
 }
 
@@ -228,7 +228,7 @@ func TestMargin_followUpsPassACountByASixteenthPlusOne(t *testing.T) {
 	t.Parallel()
 	submits := map[string]func(context.Context, *quotaStore) error{
 		"program": func(ctx context.Context, s *quotaStore) error {
-			_, err := s.TaskTable.Submit(ctx, []jobs.Order{s.order("ann", "k", "")})
+			_, err := s.TaskTable.Submit(ctx, []jobs.TaskSpec{s.order("ann", "k", "")})
 			return err
 		},
 		"hash": func(ctx context.Context, s *quotaStore) error {
@@ -271,7 +271,7 @@ func TestMargin_fullDiskRefusesFollowUps(t *testing.T) {
 
 	ctx := space.WithPurpose(t.Context(), space.FollowUp)
 	_, uploadErr := s.Blobs.Upload(ctx, s.newBlob(100), roomyDisk)
-	_, submitErr := s.TaskTable.Submit(ctx, []jobs.Order{s.order("", "k", "")})
+	_, submitErr := s.TaskTable.Submit(ctx, []jobs.TaskSpec{s.order("", "k", "")})
 	if jobs.CodeOf(uploadErr) != jobs.CodeDiskFull || jobs.CodeOf(submitErr) != jobs.CodeDiskFull {
 		t.Errorf("got %v and %v, want a full disk for both", uploadErr, submitErr)
 	}
@@ -296,7 +296,7 @@ func TestMargin_loneInputMayUseTheWholeLimit(t *testing.T) {
 		file := jobstest.Must(s.Blobs.Upload(t.Context(), s.newBlob(limit-100), roomyDisk))
 		defer file.Release()
 		jobstest.Check(t, s.Blobs.KeepUpload(t.Context(), owner, file))
-		if _, err := s.submit(owner, 100, jobs.OrderFile{Path: "f", Upload: file}); err != nil {
+		if _, err := s.submit(owner, 100, jobs.TaskSpecFile{Path: "f", Upload: file}); err != nil {
 			t.Errorf("owner %q: got %v, want a job accepted after its upload", owner, err)
 		}
 	}

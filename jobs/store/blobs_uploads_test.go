@@ -46,16 +46,16 @@ func (k *taskStore) has(owner string, b []byte) bool {
 // submitOf submits a job of a client with files that it has uploaded.
 func (k *taskStore) submitOf(owner string, id byte, files ...[]byte) (jobs.Job, error) {
 	k.t.Helper()
-	o := jobs.Order{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: "copy"}}
+	o := jobs.TaskSpec{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: "copy"}}
 	for i, b := range files {
 		u, err := k.hold(owner, b)
 		if err != nil {
 			k.t.Fatal(err)
 		}
 		defer u.Release()
-		o.Files = append(o.Files, jobs.OrderFile{Path: fmt.Sprint(i), Upload: u})
+		o.Files = append(o.Files, jobs.TaskSpecFile{Path: fmt.Sprint(i), Upload: u})
 	}
-	out, err := k.TaskTable.Submit(k.t.Context(), []jobs.Order{o})
+	out, err := k.TaskTable.Submit(k.t.Context(), []jobs.TaskSpec{o})
 	if err != nil {
 		return jobs.Job{}, err
 	}

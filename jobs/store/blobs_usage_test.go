@@ -11,7 +11,7 @@ func TestCountUsage_changesDuringTheCountAreCountedOnce(t *testing.T) {
 	s := keptInputStore{newQuotaStore(t)}
 	input := s.upload("in")
 	defer input.Release()
-	orders := make([]jobs.Order, 2*blobPage+10)
+	orders := make([]jobs.TaskSpec, 2*blobPage+10)
 	for i := range orders {
 		orders[i] = s.order("ann", "mail", "")
 		orders[i].Input = input

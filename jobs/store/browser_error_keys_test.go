@@ -45,11 +45,11 @@ func (f *failedJobs) reopenAfter(query string) {
 
 // add submits a job named "file" to a run for each of errs, and fails it unless that error is empty.
 func (f *failedJobs) add(run string, errs ...string) {
-	var orders []jobs.Order
+	var orders []jobs.TaskSpec
 	var facts []Fact
 	for _, why := range errs {
 		f.count++
-		o := jobs.Order{ID: jobs.ID{1, byte(f.count >> 16), byte(f.count >> 8), byte(f.count)}, Name: "file", Tags: jobs.Tags{Run: run}, Action: jobs.Action{Kind: "k"}}
+		o := jobs.TaskSpec{ID: jobs.ID{1, byte(f.count >> 16), byte(f.count >> 8), byte(f.count)}, Name: "file", Tags: jobs.Tags{Run: run}, Action: jobs.Action{Kind: "k"}}
 		orders = append(orders, o)
 		facts = append(facts, Fact{ID: o.ID, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) {
 			if why == "" {

@@ -12,10 +12,10 @@ import (
 func TestLastEnded_ordersTheMatchingJobsByTheirEnd(t *testing.T) {
 	t.Parallel()
 	n := newLaneNode(t)
-	ann := jobs.Order{Owner: "ann"}
+	ann := jobs.TaskSpec{Owner: "ann"}
 	oldest, older, newest := n.addAll("a1", ann), n.addAll("a2", ann), n.addAll("a3", ann)
-	ofBob := n.addAll("b1", jobs.Order{Owner: "bob"})
-	ofOtherKind := n.addAll("c1", jobs.Order{Owner: "ann", Action: jobs.Action{Kind: "j"}})
+	ofBob := n.addAll("b1", jobs.TaskSpec{Owner: "bob"})
+	ofOtherKind := n.addAll("c1", jobs.TaskSpec{Owner: "ann", Action: jobs.Action{Kind: "j"}})
 	n.addAll("d1", ann) // stays open
 
 	complete := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Complete(jobs.EmptyContent.Sum, at()) }

@@ -27,7 +27,7 @@ func mixedStore(t testing.TB, count, run int) (*store.Store, []jobs.ID) {
 	t.Cleanup(func() { _ = s.Close() }) // the data is discarded
 	var ids []jobs.ID
 	for r := range count / run {
-		var orders []jobs.Order
+		var orders []jobs.TaskSpec
 		var chains []jobs.Job
 		var facts []store.Fact
 		for i := range run {
@@ -35,7 +35,7 @@ func mixedStore(t testing.TB, count, run int) (*store.Store, []jobs.ID) {
 			if ids = append(ids, id); i%5 == 0 {
 				chains = append(chains, jobs.Job{ID: id, V1: jobs.Value{1}, Iterations: 9, Owner: owner, Priority: uint8(i % 3)})
 			} else {
-				o := jobs.Order{ID: id, Owner: owner, Name: fmt.Sprint("File-", i), Tags: jobs.Tags{Run: fmt.Sprint("r", r/2, "~", r)}, Action: jobs.Action{Kind: fmt.Sprint("k", r%4)}}
+				o := jobs.TaskSpec{ID: id, Owner: owner, Name: fmt.Sprint("File-", i), Tags: jobs.Tags{Run: fmt.Sprint("r", r/2, "~", r)}, Action: jobs.Action{Kind: fmt.Sprint("k", r%4)}}
 				if i < 3 {
 					o.TTL = time.Hour
 				}
@@ -71,10 +71,10 @@ func mixedStore(t testing.TB, count, run int) (*store.Store, []jobs.ID) {
 func TestMayHaveNames(t *testing.T) {
 	t.Parallel()
 	s, _ := mixedStore(t, 0, 1)
-	var orders []jobs.Order
+	var orders []jobs.TaskSpec
 	add := func(kind, owner string, names ...string) {
 		for _, name := range names {
-			orders = append(orders, jobs.Order{ID: jobs.KeyID("", "", fmt.Sprint(len(orders))), Owner: owner, Name: name, Action: jobs.Action{Kind: kind}})
+			orders = append(orders, jobs.TaskSpec{ID: jobs.KeyID("", "", fmt.Sprint(len(orders))), Owner: owner, Name: name, Action: jobs.Action{Kind: kind}})
 		}
 	}
 	add("k", "ann", "", "Ann", "nul\x00<\"", "bad\xff\xfe")

@@ -78,11 +78,11 @@ func TestTallies_searchForLossesFindsAllAndSkipsOtherFailures(t *testing.T) {
 	ctx := t.Context()
 	s := openUnsynced(t, t.TempDir(), "")
 	defer s.Close()
-	var orders []jobs.Order
+	var orders []jobs.TaskSpec
 	var facts []Fact
 	fail := func(label, name, why string) {
 		id := jobs.ID{1, byte(len(orders))}
-		orders = append(orders, jobs.Order{ID: id, Name: name, Tags: jobs.Tags{Label: label}, Action: jobs.Action{Kind: "k"}})
+		orders = append(orders, jobs.TaskSpec{ID: id, Name: name, Tags: jobs.Tags{Label: label}, Action: jobs.Action{Kind: "k"}})
 		facts = append(facts, Fact{ID: id, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Fail(why, at()) }})
 	}
 	for i := range maxErrors + 1 {

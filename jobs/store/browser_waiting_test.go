@@ -25,10 +25,10 @@ func openUnsynced(tb testing.TB, dir string) *store.Store {
 }
 
 // submitMany submits count jobs of the kinds k0 to k3, which change adapts.
-func submitMany(tb testing.TB, s *store.Store, count int, change func(i int, o *jobs.Order)) {
-	var orders []jobs.Order
+func submitMany(tb testing.TB, s *store.Store, count int, change func(i int, o *jobs.TaskSpec)) {
+	var orders []jobs.TaskSpec
 	for i := range count {
-		o := jobs.Order{ID: jobs.ID{1, byte(i >> 16), byte(i >> 8), byte(i)}, Retries: 2, Action: jobs.Action{Kind: fmt.Sprint("k", i%4)}}
+		o := jobs.TaskSpec{ID: jobs.ID{1, byte(i >> 16), byte(i >> 8), byte(i)}, Retries: 2, Action: jobs.Action{Kind: fmt.Sprint("k", i%4)}}
 		change(i, &o)
 		orders = append(orders, o)
 		if len(orders) < 1000 && i < count-1 {
@@ -48,7 +48,7 @@ func TestFind_largePhasesAndGroupsAreScanned(t *testing.T) {
 	t.Parallel()
 	const each = 10_200
 	s := openUnsynced(t, t.TempDir())
-	submitMany(t, s, 2*each+1, func(i int, o *jobs.Order) {
+	submitMany(t, s, 2*each+1, func(i int, o *jobs.TaskSpec) {
 		o.Group.Key = "big"
 		if i > each {
 			o.RunAt = time.Now().Add(time.Hour)
@@ -93,7 +93,7 @@ func TestFind_rareErrorExaminesBoundedNumberOfRetryingJobs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := openUnsynced(t, dir)
-	submitMany(t, s, 10_200, func(_ int, o *jobs.Order) { o.Action.Kind = "mail" })
+	submitMany(t, s, 10_200, func(_ int, o *jobs.TaskSpec) { o.Action.Kind = "mail" })
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func BenchmarkFindWaiting(b *testing.B) {
 	}
 	dir := b.TempDir()
 	s := openUnsynced(b, dir)
-	submitMany(b, s, count, func(i int, o *jobs.Order) {
+	submitMany(b, s, count, func(i int, o *jobs.TaskSpec) {
 		switch i / 4 % 20 {
 		case 0, 1:
 			o.Group.Key = fmt.Sprint("acct-", i/80%(count/1000))

@@ -127,7 +127,7 @@ func (d *tmpfsStore) addJobs(n int) error {
 	cancel := func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }
 	for range n {
 		id := number(d.added).ID
-		out, err := d.TaskTable.Submit(ctx, []jobs.Order{{ID: id, Action: action}})
+		out, err := d.TaskTable.Submit(ctx, []jobs.TaskSpec{{ID: id, Action: action}})
 		if err != nil {
 			return err
 		}

@@ -40,7 +40,7 @@ func newGrowthFixture(t *testing.T, diskBytes int64) *growthFixture {
 
 // submit commits n jobs of 50 KB in one transaction.
 func (f *growthFixture) submit(n int) error {
-	batch := make([]jobs.Order, n)
+	batch := make([]jobs.TaskSpec, n)
 	for i := range batch {
 		batch[i].ID = jobs.ID{1, byte((f.submitted + i) >> 8), byte(f.submitted + i)}
 		batch[i].Action = jobs.Action{Kind: "k", Args: []jobs.Arg{jobs.Arg(strings.Repeat("x", 50_000))}}

@@ -25,7 +25,7 @@ func TestPurge_leavesNoTextInAnyPage(t *testing.T) {
 
 	var purges []store.Fact
 	for range 30 {
-		var batch []jobs.Order
+		var batch []jobs.TaskSpec
 		var failures []store.Fact
 		for i := range 100 {
 			id := jobs.KeyID("", "", fmt.Sprint(random.Uint64()))
@@ -38,7 +38,7 @@ func TestPurge_leavesNoTextInAnyPage(t *testing.T) {
 			text := func(field string) string {
 				return fmt.Sprintf("%x-%s-%s-%0*d", id[:4], owner, field, random.IntN(100), 0)
 			}
-			batch = append(batch, jobs.Order{
+			batch = append(batch, jobs.TaskSpec{
 				ID: id, Action: jobs.Action{Kind: "k"}, Name: text("name"), Tags: jobs.Tags{Label: text("label")},
 				Group: jobs.Group{Key: text("group"), Mode: jobs.Parallel},
 			})

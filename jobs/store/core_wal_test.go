@@ -9,11 +9,11 @@ import (
 )
 
 func TestCheckpoint_runsAsSoonAsTheWALHasGrown(t *testing.T) {
-	f := newCacheFixture(t, false, jobs.Order{})
+	f := newCacheFixture(t, false, jobs.TaskSpec{})
 	const checkpointAt = 100
 	f.w.wal.checkpointAt, f.w.wal.pagesLeft = checkpointAt, 0
 	for id := range byte(100) {
-		jobstest.Must(f.TaskTable.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{2, id}, Action: jobs.Action{Kind: "k"}}}))
+		jobstest.Must(f.TaskTable.Submit(t.Context(), []jobs.TaskSpec{{ID: jobs.ID{2, id}, Action: jobs.Action{Kind: "k"}}}))
 		pages, moved, err := f.w.db.walSize()
 		jobstest.Check(f.t, err)
 		if pages >= checkpointAt && moved < pages {
@@ -23,7 +23,7 @@ func TestCheckpoint_runsAsSoonAsTheWALHasGrown(t *testing.T) {
 }
 
 func TestWithShortTimeout_restoresTheTimeoutAfterACancellation(t *testing.T) {
-	f := newCacheFixture(t, false, jobs.Order{})
+	f := newCacheFixture(t, false, jobs.TaskSpec{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	err := f.w.db.withShortTimeout(ctx, func() error {

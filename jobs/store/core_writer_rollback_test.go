@@ -17,12 +17,12 @@ import (
 )
 
 // order returns a program job with a small or a large input, which it uploads to f.
-func (w *writes) order(f *cacheFixture) jobs.Order {
+func (w *writes) order(f *cacheFixture) jobs.TaskSpec {
 	input := strings.Repeat(fmt.Sprint(w.IntN(9)), 1+w.IntN(2)*blobstore.SmallBytes)
 	u, err := f.Blobs.Upload(f.t.Context(), strings.NewReader(input), 1<<20)
 	jobstest.Check(f.t, err)
 	f.t.Cleanup(u.Release)
-	o := jobs.Order{ID: w.id(), Owner: "ann", Input: u, MaxBackoff: time.Minute}
+	o := jobs.TaskSpec{ID: w.id(), Owner: "ann", Input: u, MaxBackoff: time.Minute}
 	o.Action.Kind = fmt.Sprint("k", w.IntN(3))
 	o.Tags.Run = fmt.Sprint("r", w.IntN(3))
 	return o
@@ -34,18 +34,18 @@ func (w *writes) anyCall(f, peer *cacheFixture) write {
 	switch w.IntN(9) {
 	case 0, 1:
 		o := w.order(f)
-		return func(s *Store) string { return fmt.Sprint(s.TaskTable.Submit(ctx, []jobs.Order{o})) }
+		return func(s *Store) string { return fmt.Sprint(s.TaskTable.Submit(ctx, []jobs.TaskSpec{o})) }
 	case 2:
 		o := w.order(f)
 		o.Worker, o.TTL = "w", time.Minute
-		out, err := f.TaskTable.Submit(ctx, []jobs.Order{o, w.order(f)})
+		out, err := f.TaskTable.Submit(ctx, []jobs.TaskSpec{o, w.order(f)})
 		jobstest.Check(f.t, err)
 		report := jobs.TaskReport{Ticket: out[0].Ticket, Output: w.order(f).Input}
 		return func(s *Store) string { return fmt.Sprint(s.Leases.Report(ctx, []jobs.TaskReport{report})) }
 	case 3: // a job with a large input is parked
 		o := w.order(peer)
 		o.ID[1] = byte(peer.Head() + 1) // a new ID: a start would merge the job with a local one
-		jobstest.Must(peer.TaskTable.Submit(ctx, []jobs.Order{o}))
+		jobstest.Must(peer.TaskTable.Submit(ctx, []jobs.TaskSpec{o}))
 		c, err := peer.Replica.Feed(ctx, jobs.FeedQuery{Cursor: f.Reading().Cursor, Me: f.boot, Rows: 100, Bytes: 1 << 20})
 		jobstest.Check(f.t, err)
 		return func(s *Store) string { return fmt.Sprint(s.Replica.Receive(ctx, c)) }

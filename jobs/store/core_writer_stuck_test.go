@@ -32,8 +32,8 @@ func TestStuckWriter_refusesNewWritesUntilItsBatchEnds(t *testing.T) {
 				s := storetest.Open(t, dir, store.Options{DSN: onFault + "&_pragma=wal_autocheckpoint(2)"})
 				synctest.Wait()
 				pairWithB(t, s)
-				order := jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}}
-				if _, err := s.TaskTable.Submit(t.Context(), []jobs.Order{order}); err != nil {
+				order := jobs.TaskSpec{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}}
+				if _, err := s.TaskTable.Submit(t.Context(), []jobs.TaskSpec{order}); err != nil {
 					t.Fatal(err)
 				}
 				if out, err := s.Leases.LeaseJob(t.Context(), order.ID, "w", time.Minute); err != nil || out.Err != nil {

@@ -100,7 +100,7 @@
 // [TaskTable] has the program jobs:
 //
 //	tasks_row.go               the columns of the table tasks
-//	tasks_submit.go            Submit, which copies a jobs.Order into its rows
+//	tasks_submit.go            Submit, which copies a jobs.TaskSpec into its rows
 //	tasks_submit_sequence.go   keeps the order of a batch's jobs within a group
 //	tasks_cache.go             caches the tasks that a transaction changes
 //	tasks_prefetch.go          reads many tasks for one transaction

@@ -12,7 +12,7 @@ import (
 )
 
 func TestExecInsert_bothStatementsStoreTheSameRow(t *testing.T) {
-	f := newCacheFixture(t, false, jobs.Order{})
+	f := newCacheFixture(t, false, jobs.TaskSpec{})
 	at := fromMicros(5)
 	fresh := []row{
 		{job: jobs.Job{V1: jobs.Value{1}, Iterations: 9, Origin: "a", Home: "a", CreatedAt: at}},
@@ -71,7 +71,7 @@ func indexCompleted(tb testing.TB, s *Store, first uint64, count int) []jobs.Job
 }
 
 func TestUpdateIndex_storesTheWholeJob(t *testing.T) {
-	f := newCacheFixture(t, false, jobs.Order{})
+	f := newCacheFixture(t, false, jobs.TaskSpec{})
 	for _, want := range indexCompleted(t, f.Store, 1, indexRows+1) {
 		got, err := scanRow(f.read.QueryRow(getSQL, want.ID[:]))
 		if err != nil || got.job != want {

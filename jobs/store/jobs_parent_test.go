@@ -12,15 +12,15 @@ import (
 
 func TestSubmit_parentRefusesOnlyItsOwnLines(t *testing.T) {
 	s := storetest.Open(t, t.TempDir(), store.Options{})
-	order := func(id jobs.ID, owner, group string, parent jobs.ID) jobs.Order {
-		o := jobs.Order{ID: id, Owner: owner, Action: jobs.Action{Kind: "k"}, Parent: parent}
+	order := func(id jobs.ID, owner, group string, parent jobs.ID) jobs.TaskSpec {
+		o := jobs.TaskSpec{ID: id, Owner: owner, Action: jobs.Action{Kind: "k"}, Parent: parent}
 		if group != "" {
 			o.Group = jobs.Group{Key: group, Mode: jobs.Parallel}
 		}
 		return o
 	}
 	purged, cancelled, foreign, absent, none := jobs.ID{1}, jobs.ID{2}, jobs.ID{3}, jobs.ID{4}, jobs.ID{}
-	jobstest.Must(s.TaskTable.Submit(t.Context(), []jobs.Order{order(purged, "web", "", none), order(cancelled, "web", "g", none), order(foreign, "shop", "", none)}))
+	jobstest.Must(s.TaskTable.Submit(t.Context(), []jobs.TaskSpec{order(purged, "web", "", none), order(cancelled, "web", "g", none), order(foreign, "shop", "", none)}))
 	mustPurge(t, s, purged)
 	mustPurge(t, s, foreign)
 	mustRecord(t, s, []store.Fact{{ID: cancelled, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Cancel(at()) }}})
@@ -38,7 +38,7 @@ func TestSubmit_parentRefusesOnlyItsOwnLines(t *testing.T) {
 		{"another owner's group", "", "g", cancelled, ""},
 		{"invisible parent", "web", "", foreign, ""},
 	}
-	var batch []jobs.Order
+	var batch []jobs.TaskSpec
 	for i, l := range lines {
 		batch = append(batch, order(jobs.ID{9, byte(i)}, l.owner, l.group, l.parent))
 	}

@@ -14,10 +14,10 @@ import (
 	"workmanager/jobs/store/internal/storetest"
 )
 
-func (k *taskStore) submitOrder(o jobs.Order) {
+func (k *taskStore) submitOrder(o jobs.TaskSpec) {
 	k.t.Helper()
 	o.Action.Kind = "copy"
-	if _, err := k.TaskTable.Submit(k.t.Context(), []jobs.Order{o}); err != nil {
+	if _, err := k.TaskTable.Submit(k.t.Context(), []jobs.TaskSpec{o}); err != nil {
 		k.t.Fatal(err)
 	}
 }
@@ -54,7 +54,7 @@ func (k *taskStore) ended(after string) (ends []string, cursor string) {
 func TestScheduledJob_waitsAcrossARestartAndThenCountsAsNew(t *testing.T) {
 	k := newTaskStore(t)
 	start := k.now.Add(300 * 24 * time.Hour)
-	k.submitOrder(jobs.Order{ID: jobs.ID{1}, RunAt: start, Worker: "submitter", TTL: time.Minute})
+	k.submitOrder(jobs.TaskSpec{ID: jobs.ID{1}, RunAt: start, Worker: "submitter", TTL: time.Minute})
 	k.restart()
 	k.advance(start.Sub(k.now) - time.Second)
 	byID, err := k.Leases.LeaseJob(t.Context(), jobs.ID{1}, "w", time.Minute)
@@ -75,7 +75,7 @@ func TestScheduledJob_waitsAcrossARestartAndThenCountsAsNew(t *testing.T) {
 
 func TestScheduledJob_inThePastRunsNowAndNeedsNoNewPeer(t *testing.T) {
 	k := newTaskStore(t)
-	k.submitOrder(jobs.Order{ID: jobs.ID{1}, RunAt: time.Date(1900, 1, 1, 0, 0, 0, 0, time.UTC)})
+	k.submitOrder(jobs.TaskSpec{ID: jobs.ID{1}, RunAt: time.Date(1900, 1, 1, 0, 0, 0, 0, time.UTC)})
 	if k.lease("w") == nil {
 		t.Error("the job is not leased")
 	}
@@ -85,7 +85,7 @@ func TestEnforcedTimeout_failsTheAttempt(t *testing.T) {
 	for _, how := range []string{"renewal", "silence"} {
 		t.Run(how, func(t *testing.T) {
 			k := newTaskStore(t)
-			k.submitOrder(jobs.Order{ID: jobs.ID{1}, Needs: jobs.Needs{Timeout: 10 * time.Second}})
+			k.submitOrder(jobs.TaskSpec{ID: jobs.ID{1}, Needs: jobs.Needs{Timeout: 10 * time.Second}})
 			q := jobs.LeaseQuery{Kind: "copy", Worker: "w", TTL: time.Hour, EnforceTimeout: true}
 			l, err := k.Leases.LeaseTask(t.Context(), q, func(jobs.ID, *jobs.Task) bool { return false })
 			if err != nil {

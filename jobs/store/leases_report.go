@@ -35,7 +35,7 @@ func (s *Leases) LeaseJob(ctx context.Context, id jobs.ID, worker string, ttl ti
 		}
 
 		out = jobs.Outcome{Job: r.job, LSeq: r.lseq}
-		out.Ticket, err = w.leases.leaseTo(&jobs.Order{Worker: worker, TTL: ttl}, r)
+		out.Ticket, err = w.leases.leaseTo(&jobs.TaskSpec{Worker: worker, TTL: ttl}, r)
 		return err
 	})
 

@@ -12,7 +12,7 @@ import (
 func TestPauses_wakeAllKindsAndAreNotJobs(t *testing.T) {
 	var ready []string
 	s := open(t, store.Options{OnReady: func(kind, _ string) { ready = append(ready, kind) }})
-	if _, err := s.TaskTable.Submit(t.Context(), []jobs.Order{jobs.Pause{ID: jobs.ID{1}, Kind: "copy"}.Order()}); err != nil {
+	if _, err := s.TaskTable.Submit(t.Context(), []jobs.TaskSpec{jobs.Pause{ID: jobs.ID{1}, Kind: "copy"}.TaskSpec()}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := s.Registry.Pauses(t.Context()); err != nil || got.Of("copy") == nil || !slices.Contains(ready, "") {
@@ -27,7 +27,7 @@ func TestLimits_omitFair(t *testing.T) {
 	s := open(t, store.Options{})
 	for i, l := range []jobs.KindLimit{{Kind: "copy", Concurrency: 2, Fair: true}, {Kind: "copy@1", Fair: true}, {Kind: "mail", Fair: true}} {
 		l.ID = jobs.ID{byte(i + 1)}
-		if _, err := s.TaskTable.Submit(t.Context(), []jobs.Order{l.Order()}); err != nil {
+		if _, err := s.TaskTable.Submit(t.Context(), []jobs.TaskSpec{l.TaskSpec()}); err != nil {
 			t.Fatal(err)
 		}
 	}

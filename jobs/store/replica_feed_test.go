@@ -114,9 +114,9 @@ func TestFeed_slowNewRowsDoNotStarveTheBackfill(t *testing.T) {
 
 func TestFeed_boundsTheBackfillButNotTheNewRows(t *testing.T) {
 	s := newSlowFeed(t)
-	var orders []jobs.Order
+	var orders []jobs.TaskSpec
 	for _, j := range storetest.HashJobs(t, 600, 9) {
-		orders = append(orders, jobs.Order{ID: j.ID, Action: jobs.Action{Kind: "x"}})
+		orders = append(orders, jobs.TaskSpec{ID: j.ID, Action: jobs.Action{Kind: "x"}})
 	}
 	if _, err := s.TaskTable.Submit(t.Context(), orders); err != nil {
 		t.Fatal(err)

@@ -21,11 +21,11 @@ type openJobsFixture struct {
 	t      *testing.T
 	rng    *rand.Rand
 	now    time.Time
-	orders []jobs.Order
+	orders []jobs.TaskSpec
 }
 
 func (f *openJobsFixture) submit() {
-	o := jobs.Order{ID: jobs.ID{1, byte(len(f.orders) >> 8), byte(len(f.orders))}, Priority: f.rng.IntN(2) * f.rng.IntN(jobs.MaxPriority+1)}
+	o := jobs.TaskSpec{ID: jobs.ID{1, byte(len(f.orders) >> 8), byte(len(f.orders))}, Priority: f.rng.IntN(2) * f.rng.IntN(jobs.MaxPriority+1)}
 	o.Action.Kind = []string{"a", "b", jobs.PauseKind}[f.rng.IntN(3)]
 	o.Owner = []string{"", "ann"}[f.rng.IntN(2)]
 	o.Tags.Label = fmt.Sprint(f.rng.IntN(3))
@@ -35,7 +35,7 @@ func (f *openJobsFixture) submit() {
 	case 1:
 		o.Worker, o.TTL = "w", time.Hour
 	}
-	jobstest.Must(f.TaskTable.Submit(f.t.Context(), []jobs.Order{o}))
+	jobstest.Must(f.TaskTable.Submit(f.t.Context(), []jobs.TaskSpec{o}))
 	f.orders = append(f.orders, o)
 }
 

@@ -20,7 +20,7 @@ type cacheFixture struct {
 	id jobs.ID
 }
 
-func newCacheFixture(t *testing.T, isPaired bool, o jobs.Order) *cacheFixture {
+func newCacheFixture(t *testing.T, isPaired bool, o jobs.TaskSpec) *cacheFixture {
 	s, err := Open(t.Context(), dbtest.Dir(t), Options{Node: "a", DSN: "&_pragma=synchronous(OFF)", Now: func() time.Time { return time.Now().UTC() }})
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func newCacheFixture(t *testing.T, isPaired bool, o jobs.Order) *cacheFixture {
 		jobstest.Check(f.t, s.Replica.SetPeer(t.Context(), "b", "", ""))
 	}
 	o.ID, o.Action.Kind = f.id, "k"
-	jobstest.Must(s.TaskTable.Submit(t.Context(), []jobs.Order{o}))
+	jobstest.Must(s.TaskTable.Submit(t.Context(), []jobs.TaskSpec{o}))
 	return f
 }
 
@@ -68,12 +68,12 @@ func (f *cacheFixture) wantCached(after string, isCached bool) {
 
 func TestLeaseCache_equalsTheDatabaseAfterEachChange(t *testing.T) {
 	for _, isPaired := range []bool{false, true} {
-		f, ctx := newCacheFixture(t, isPaired, jobs.Order{Name: "caf\xe9", Retries: 3, Worker: "w", TTL: time.Minute}), t.Context()
+		f, ctx := newCacheFixture(t, isPaired, jobs.TaskSpec{Name: "caf\xe9", Retries: 3, Worker: "w", TTL: time.Minute}), t.Context()
 		f.wantCached("a submission with a lease", true)
 		ticket := f.lease()
 		jobstest.Must(f.Leases.RenewTask(ctx, ticket, time.Hour, 0.5))
 		f.wantCached("a renewal", true)
-		jobstest.Must(f.TaskTable.Submit(ctx, []jobs.Order{{ID: f.id, Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Cores: 2}}}))
+		jobstest.Must(f.TaskTable.Submit(ctx, []jobs.TaskSpec{{ID: f.id, Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Cores: 2}}}))
 		f.wantCached("new needs", true)
 		f.report(jobs.TaskReport{Ticket: ticket, Error: "exit 1"})
 		f.wantCached("a failure", false)
@@ -88,11 +88,11 @@ func TestLeaseCache_equalsTheDatabaseAfterEachChange(t *testing.T) {
 }
 
 func TestLeaseCache_ignoresARolledBackChange(t *testing.T) {
-	f := newCacheFixture(t, false, jobs.Order{})
+	f := newCacheFixture(t, false, jobs.TaskSpec{})
 	err := f.write(t.Context(), 1, func(w *writer) error {
 		r, _, err := w.rows.get(f.id)
 		jobstest.Check(f.t, err)
-		jobstest.Must(w.leases.leaseTo(&jobs.Order{Worker: "w", TTL: time.Minute}, r))
+		jobstest.Must(w.leases.leaseTo(&jobs.TaskSpec{Worker: "w", TTL: time.Minute}, r))
 		return fmt.Errorf("a later write fails")
 	})
 	if task, _, _ := f.TaskTable.Task(t.Context(), f.id); err == nil || task.Phase != jobs.Ready {
@@ -106,7 +106,7 @@ func TestLeaseCache_ignoresARolledBackChange(t *testing.T) {
 func TestLeasedTask_readsOnlyALargeActionFromTheDatabase(t *testing.T) {
 	for size, needsDatabase := range map[int]bool{10: false, maxCachedAction: true} {
 		arg := strings.Repeat("x", size)
-		f := newCacheFixture(t, true, jobs.Order{Action: jobs.Action{Args: []jobs.Arg{jobs.Arg(arg)}}})
+		f := newCacheFixture(t, true, jobs.TaskSpec{Action: jobs.Action{Args: []jobs.Arg{jobs.Arg(arg)}}})
 		ticket := f.lease()
 		if l, err := f.Leases.LeasedTask(t.Context(), ticket); err != nil || !strings.Contains(string(l.Task.Action), arg) {
 			t.Errorf("argument of %d bytes: action of %d bytes, %v", size, len(l.Task.Action), err)
@@ -119,7 +119,7 @@ func TestLeasedTask_readsOnlyALargeActionFromTheDatabase(t *testing.T) {
 }
 
 func TestReport_completionWritesTheTaskOnce(t *testing.T) {
-	f := newCacheFixture(t, true, jobs.Order{Name: "a"})
+	f := newCacheFixture(t, true, jobs.TaskSpec{Name: "a"})
 	ticket := f.lease()
 	jobstest.Must(f.w.db.conn.ExecContext(t.Context(), `
 CREATE TEMP TABLE updates (n);
@@ -131,7 +131,7 @@ CREATE TEMP TRIGGER count_updates AFTER UPDATE ON tasks BEGIN INSERT INTO update
 }
 
 func TestTallyCache_forgetsARolledBackOrDeletedTally(t *testing.T) {
-	order := jobs.Order{ID: jobs.ID{2}, Action: jobs.Action{Kind: "k"}, Tags: jobs.Tags{Run: "r"}}
+	order := jobs.TaskSpec{ID: jobs.ID{2}, Action: jobs.Action{Kind: "k"}, Tags: jobs.Tags{Run: "r"}}
 	for name, forget := range map[string]func(*cacheFixture){
 		"rolled back": func(f *cacheFixture) {
 			j, action, err := order.Job()
@@ -144,14 +144,14 @@ func TestTallyCache_forgetsARolledBackOrDeletedTally(t *testing.T) {
 		"deleted": func(f *cacheFixture) {
 			earlier := order
 			earlier.ID = jobs.ID{3}
-			jobstest.Must(f.TaskTable.Submit(t.Context(), []jobs.Order{earlier}))
+			jobstest.Must(f.TaskTable.Submit(t.Context(), []jobs.TaskSpec{earlier}))
 			cancel := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }
 			jobstest.Must(f.JobTable.Record(t.Context(), []Fact{{ID: earlier.ID, Apply: cancel}}))
 		},
 	} {
-		f := newCacheFixture(t, false, jobs.Order{})
+		f := newCacheFixture(t, false, jobs.TaskSpec{})
 		forget(f)
-		jobstest.Must(f.TaskTable.Submit(t.Context(), []jobs.Order{order}))
+		jobstest.Must(f.TaskTable.Submit(t.Context(), []jobs.TaskSpec{order}))
 		var counted int
 		jobstest.Check(f.t, f.read.QueryRow("SELECT coalesce(sum(jobs), 0) FROM tallies WHERE run = 'r' AND rank = 0").Scan(&counted))
 		if counted != 1 {
@@ -162,7 +162,7 @@ func TestTallyCache_forgetsARolledBackOrDeletedTally(t *testing.T) {
 
 // Requests in one transaction share INSERT statements. Each still sees the jobs of the earlier ones.
 func TestCommitBatch_aChangeSeesTheJobsGatheredBeforeIt(t *testing.T) {
-	f := newCacheFixture(t, false, jobs.Order{})
+	f := newCacheFixture(t, false, jobs.TaskSpec{})
 	f.running.Store(true) // the test takes the place of Run
 	defer f.running.Store(false)
 	var batch []*op
@@ -174,7 +174,7 @@ func TestCommitBatch_aChangeSeesTheJobsGatheredBeforeIt(t *testing.T) {
 	var seen []int
 	for id := range byte(5) {
 		queue(func() error {
-			_, err := f.TaskTable.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{2 + id}, Action: jobs.Action{Kind: "k"}}})
+			_, err := f.TaskTable.Submit(t.Context(), []jobs.TaskSpec{{ID: jobs.ID{2 + id}, Action: jobs.Action{Kind: "k"}}})
 			return err
 		})
 		if id%2 == 0 {

@@ -24,7 +24,7 @@ func BenchmarkFair(b *testing.B) {
 						turns = new(store.Turns)
 					}
 					start := cpuTime(b)
-					submitCopies(b, s, total, func(i int, o *jobs.Order) { o.Tags.Label = fmt.Sprint("acct-", i%labels) })
+					submitCopies(b, s, total, func(i int, o *jobs.TaskSpec) { o.Tags.Label = fmt.Sprint("acct-", i%labels) })
 					filled := cpuTime(b)
 					for range total / 50 {
 						runBatch(b, s, turns, 50)
@@ -42,7 +42,7 @@ func BenchmarkFair(b *testing.B) {
 
 func makeFair(b *testing.B, s *store.Store, kind string) {
 	l := jobs.KindLimit{ID: jobs.ID{0xff}, Kind: kind, Fair: true}
-	if _, err := s.TaskTable.Submit(b.Context(), []jobs.Order{l.Order()}); err != nil {
+	if _, err := s.TaskTable.Submit(b.Context(), []jobs.TaskSpec{l.TaskSpec()}); err != nil {
 		b.Fatal(err)
 	}
 	if err := s.TaskTable.SortFair(b.Context()); err != nil || !s.TaskTable.IsFair(kind) {

@@ -96,7 +96,7 @@ FROM tasks AS t JOIN jobs AS j ON j.n = t.n WHERE t.phase = 0 AND t.kind != ? OR
 
 // submitLabelled submits a batch in which one label is the most common.
 func (m *fairModel) submitLabelled(n *groupNode) {
-	orders := make([]jobs.Order, 1+m.IntN(12))
+	orders := make([]jobs.TaskSpec, 1+m.IntN(12))
 	for i := range orders {
 		o := m.order(n)
 		o.Tags.Label = pick(m.groupModel, "flood", "flood", "flood", "x", "y", "")
@@ -112,7 +112,7 @@ func (m *fairModel) submitLabelled(n *groupNode) {
 func (m *fairModel) setFair(n *groupNode, kind string, isFair bool) {
 	m.settings++
 	l := jobs.KindLimit{ID: jobs.ID{0, 0, 0, 2, byte(m.settings)}, Kind: kind, Fair: isFair}
-	jobstest.Check(n.t, jobstest.Must(n.TaskTable.Submit(m.t.Context(), []jobs.Order{l.Order()}))[0].Err)
+	jobstest.Check(n.t, jobstest.Must(n.TaskTable.Submit(m.t.Context(), []jobs.TaskSpec{l.TaskSpec()}))[0].Err)
 }
 
 // lease runs a round as the dispatcher does. Sometimes its last jobs get no permit.

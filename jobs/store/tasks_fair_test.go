@@ -17,18 +17,18 @@ type laneNode struct {
 
 func newLaneNode(t *testing.T) *laneNode { return &laneNode{groupNode: newGroupNode(t, "a", 0)} }
 
-func (n *laneNode) add(o jobs.Order) jobs.Job {
+func (n *laneNode) add(o jobs.TaskSpec) jobs.Job {
 	n.t.Helper()
 	n.count++
 	n.now = n.now.Add(time.Millisecond)
 	o.ID = jobs.ID{n.count}
-	out := jobstest.Must(n.TaskTable.Submit(n.t.Context(), []jobs.Order{o}))
+	out := jobstest.Must(n.TaskTable.Submit(n.t.Context(), []jobs.TaskSpec{o}))
 	jobstest.Check(n.t, out[0].Err)
 	return out[0].Job
 }
 
 // addAll submits a job like o for each of the names, and returns the last.
-func (n *laneNode) addAll(names string, o jobs.Order) (last jobs.Job) {
+func (n *laneNode) addAll(names string, o jobs.TaskSpec) (last jobs.Job) {
 	n.t.Helper()
 	if o.Action.Kind == "" {
 		o.Action.Kind = "k"
@@ -42,7 +42,7 @@ func (n *laneNode) addAll(names string, o jobs.Order) (last jobs.Job) {
 
 func (n *laneNode) setFair(isFair bool) {
 	n.t.Helper()
-	n.add(jobs.KindLimit{Kind: "k", Fair: isFair}.Order())
+	n.add(jobs.KindLimit{Kind: "k", Fair: isFair}.TaskSpec())
 	jobstest.Check(n.t, n.TaskTable.SortFair(n.t.Context()))
 }
 
@@ -82,7 +82,7 @@ func (n *laneNode) wantOrder(q jobs.LeaseQuery, limit int, want string) {
 // The cyclic order of the labels is that of their hashes: a, d, x, c, b.
 func TestFair_labelsTakeTurns(t *testing.T) {
 	t.Parallel()
-	var plain jobs.Order
+	var plain jobs.TaskSpec
 	ofKind := jobs.LeaseQuery{Kind: "k"}
 	for _, c := range []struct {
 		name  string
@@ -115,7 +115,7 @@ func TestFair_labelsTakeTurns(t *testing.T) {
 		{"priority first", func(n *laneNode) {
 			n.setFair(true)
 			n.addAll("a1 a2 b1", plain)
-			n.addAll("c1 c2 d1", jobs.Order{Priority: 5})
+			n.addAll("c1 c2 d1", jobs.TaskSpec{Priority: 5})
 		}, ofKind, "c1 d1 c2 a1 b1 a2"},
 		{"skipped label", func(n *laneNode) {
 			n.setFair(true)
@@ -124,33 +124,33 @@ func TestFair_labelsTakeTurns(t *testing.T) {
 		{"a label in two classes", func(n *laneNode) {
 			n.setFair(true)
 			n.addAll("a1 a2 a3", plain)
-			n.addAll("b1", jobs.Order{Needs: jobs.Needs{Cores: 2}})
+			n.addAll("b1", jobs.TaskSpec{Needs: jobs.Needs{Cores: 2}})
 			n.addAll("b2", plain)
 		}, ofKind, "a1 b1 a2 b2 a3"},
 		{"too little memory", func(n *laneNode) {
 			n.setFair(true)
 			n.addAll("a1 a2", plain)
-			n.addAll("b1", jobs.Order{Needs: jobs.Needs{Memory: 1<<30 - 1}})
-			n.addAll("b2", jobs.Order{Needs: jobs.Needs{Memory: 1<<30 - 2}})
+			n.addAll("b1", jobs.TaskSpec{Needs: jobs.Needs{Memory: 1<<30 - 1}})
+			n.addAll("b2", jobs.TaskSpec{Needs: jobs.Needs{Memory: 1<<30 - 2}})
 		}, jobs.LeaseQuery{Kind: "k", Has: jobs.Needs{Memory: 1<<30 - 2}}, "a1 b2 a2"},
 		{"owners with the same label", func(n *laneNode) {
 			n.setFair(true)
-			n.addAll("a1 a2", jobs.Order{Owner: "ann"})
-			n.addAll("a3", jobs.Order{Owner: "bob"})
+			n.addAll("a1 a2", jobs.TaskSpec{Owner: "ann"})
+			n.addAll("a3", jobs.TaskSpec{Owner: "bob"})
 		}, ofKind, "a1 a3 a2"},
 		{"any kind of one owner", func(n *laneNode) {
 			n.setFair(true)
-			n.addAll("a1 a2 b1", jobs.Order{Owner: "ann"})
-			n.addAll("c1", jobs.Order{Owner: "bob"})
-			n.addAll("d1 d2 c2", jobs.Order{Owner: "ann", Action: jobs.Action{Kind: "other"}})
+			n.addAll("a1 a2 b1", jobs.TaskSpec{Owner: "ann"})
+			n.addAll("c1", jobs.TaskSpec{Owner: "bob"})
+			n.addAll("d1 d2 c2", jobs.TaskSpec{Owner: "ann", Action: jobs.Action{Kind: "other"}})
 		}, jobs.LeaseQuery{Owner: "ann"}, "a1 b1 a2 d1 d2 c2"},
 		{"a version", func(n *laneNode) {
-			n.addAll("a1 a2 b1", jobs.Order{Action: jobs.Action{Kind: "k@2"}})
+			n.addAll("a1 a2 b1", jobs.TaskSpec{Action: jobs.Action{Kind: "k@2"}})
 			n.setFair(true)
 		}, jobs.LeaseQuery{Kind: "k@2"}, "a1 b1 a2"},
 		{"leased at the switch", func(n *laneNode) {
 			n.addAll("a1 a2", plain)
-			n.addAll("b1", jobs.Order{Worker: "w", TTL: time.Second, Retries: 1})
+			n.addAll("b1", jobs.TaskSpec{Worker: "w", TTL: time.Second, Retries: 1})
 			n.setFair(true)
 			for range 2 { // the lease, and then any retry delay
 				n.now = n.now.Add(time.Hour)
@@ -159,8 +159,8 @@ func TestFair_labelsTakeTurns(t *testing.T) {
 		}, ofKind, "a1 b1 a2"},
 		{"held at the switch", func(n *laneNode) {
 			n.addAll("a1 a2", plain)
-			first := n.addAll("b1", jobs.Order{Group: jobs.Group{Key: "g"}})
-			n.addAll("b2", jobs.Order{Group: jobs.Group{Key: "g"}})
+			first := n.addAll("b1", jobs.TaskSpec{Group: jobs.Group{Key: "g"}})
+			n.addAll("b2", jobs.TaskSpec{Group: jobs.Group{Key: "g"}})
 			n.setFair(true)
 			cancel := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }
 			jobstest.Must(n.JobTable.Record(n.t.Context(), []Fact{{ID: first.ID, Apply: cancel}}))
@@ -179,7 +179,7 @@ func TestFair_labelsTakeTurns(t *testing.T) {
 func TestFair_refusedLeaseCostsNoTurn(t *testing.T) {
 	n, q, turns := newLaneNode(t), jobs.LeaseQuery{Kind: "k"}, new(Turns)
 	n.setFair(true)
-	n.addAll("a1 a2 b1", jobs.Order{})
+	n.addAll("a1 a2 b1", jobs.TaskSpec{})
 	n.round(q, turns, 1)
 	search := n.TaskTable.NewSearch(1)
 	search.Record(turns, jobstest.Must(search.Take(t.Context(), &q, turns, func(*ReadyJob) bool { return false })))
@@ -190,10 +190,10 @@ func TestFair_refusedLeaseCostsNoTurn(t *testing.T) {
 
 func TestAheadOfTask_fairKindCountsOwnLabelAndHigherPriorities(t *testing.T) {
 	n := newLaneNode(t)
-	n.addAll("c1", jobs.Order{Owner: "bob", Priority: 1})
-	n.addAll("c2", jobs.Order{Owner: "ann", Priority: 1})
-	j := n.addAll("a1 a2 a3 b1 b2", jobs.Order{Owner: "ann"})
-	n.addAll("b3", jobs.Order{Owner: "ann"})
+	n.addAll("c1", jobs.TaskSpec{Owner: "bob", Priority: 1})
+	n.addAll("c2", jobs.TaskSpec{Owner: "ann", Priority: 1})
+	j := n.addAll("a1 a2 a3 b1 b2", jobs.TaskSpec{Owner: "ann"})
+	n.addAll("b3", jobs.TaskSpec{Owner: "ann"})
 	n.setFair(true)
 	for owner, want := range map[string]int{"": 3, "ann": 2} {
 		if got := jobstest.Must(n.TaskTable.AheadOfTask(t.Context(), j, owner, 100)); got != want {

@@ -16,7 +16,7 @@ import (
 func (k *taskStore) submitTo(key string, mode jobs.GroupMode, ids ...byte) {
 	k.t.Helper()
 	for _, id := range ids {
-		k.submitOrder(jobs.Order{ID: jobs.ID{id}, Retries: 1, Group: jobs.Group{Key: key, Mode: mode}})
+		k.submitOrder(jobs.TaskSpec{ID: jobs.ID{id}, Retries: 1, Group: jobs.Group{Key: key, Mode: mode}})
 	}
 }
 
@@ -130,7 +130,7 @@ func TestUnique_withADelayDebouncesUntilTheJobIsDue(t *testing.T) {
 	k := newTaskStore(t)
 	for i, pause := range []time.Duration{0, 20 * time.Second, 20 * time.Second, 30 * time.Second} {
 		k.now = k.now.Add(pause) // the node has not yet ended any delay
-		k.submitOrder(jobs.Order{ID: jobs.ID{byte(i + 1)}, RunAt: k.now.Add(30 * time.Second), Group: jobs.Group{Key: "g", Mode: jobs.Unique}})
+		k.submitOrder(jobs.TaskSpec{ID: jobs.ID{byte(i + 1)}, RunAt: k.now.Add(30 * time.Second), Group: jobs.Group{Key: "g", Mode: jobs.Unique}})
 	}
 	k.advance(0)
 	k.wantRuns(3)
@@ -203,7 +203,7 @@ func TestParallel_lastStepWaitsForMembersThatMembersAdd(t *testing.T) {
 
 func TestGroup_expiredLeaseOfAHeldJobIsNotRevivedButDeliversItsOutput(t *testing.T) {
 	k := newTaskStore(t)
-	k.submitOrder(jobs.Order{ID: jobs.ID{1}, RunAt: k.now.Add(5 * time.Second), Group: jobs.Group{Key: "g"}})
+	k.submitOrder(jobs.TaskSpec{ID: jobs.ID{1}, RunAt: k.now.Add(5 * time.Second), Group: jobs.Group{Key: "g"}})
 	k.submitTo("g", jobs.Ordered, 2)
 	expired := k.leaseOnly(2)
 	k.advance(time.Minute)
@@ -223,12 +223,12 @@ func TestGroup_jobIsNotLeasedByIDOrOnSubmission(t *testing.T) {
 	if _, err := k.Leases.LeaseJob(t.Context(), jobs.ID{1}, "w", time.Minute); jobs.CodeOf(err) != jobs.CodeInvalid {
 		t.Errorf("LeaseJob() = %v, want invalid", err)
 	}
-	again := jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Kind: "copy"}, Worker: "w", TTL: time.Minute}
-	if out, err := k.TaskTable.Submit(t.Context(), []jobs.Order{again}); err != nil || out[0].Ticket != "" {
+	again := jobs.TaskSpec{ID: jobs.ID{1}, Action: jobs.Action{Kind: "copy"}, Worker: "w", TTL: time.Minute}
+	if out, err := k.TaskTable.Submit(t.Context(), []jobs.TaskSpec{again}); err != nil || out[0].Ticket != "" {
 		t.Errorf("a repeated submission: %+v, %v, want no lease", out, err)
 	}
 	again.Group.Key = "g"
-	if _, err := k.TaskTable.Submit(t.Context(), []jobs.Order{again}); jobs.CodeOf(err) != jobs.CodeInvalid {
+	if _, err := k.TaskTable.Submit(t.Context(), []jobs.TaskSpec{again}); jobs.CodeOf(err) != jobs.CodeInvalid {
 		t.Errorf("a submission with a group and a lease: %v, want invalid", err)
 	}
 }

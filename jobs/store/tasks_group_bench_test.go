@@ -20,7 +20,7 @@ func BenchmarkGroups(b *testing.B) {
 			for b.Loop() {
 				s := mustOpen(b, b.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(off)"})
 				start := cpuTime(b)
-				submitCopies(b, s, total, func(i int, o *jobs.Order) {
+				submitCopies(b, s, total, func(i int, o *jobs.TaskSpec) {
 					if groups > 0 {
 						o.Group.Key = fmt.Sprint("acct-", i%groups)
 					}
@@ -48,11 +48,11 @@ func cpuTime(b *testing.B) time.Duration {
 }
 
 // submitCopies submits total jobs in batches, after calling edit for each.
-func submitCopies(b *testing.B, s *store.Store, total int, edit func(int, *jobs.Order)) {
-	batch := make([]jobs.Order, 500)
+func submitCopies(b *testing.B, s *store.Store, total int, edit func(int, *jobs.TaskSpec)) {
+	batch := make([]jobs.TaskSpec, 500)
 	for at := 0; at < total; at += len(batch) {
 		for i := range batch {
-			batch[i] = jobs.Order{Action: jobs.Action{Kind: "copy"}}
+			batch[i] = jobs.TaskSpec{Action: jobs.Action{Kind: "copy"}}
 			binary.BigEndian.PutUint32(batch[i].ID[:], uint32(at+i+1))
 			edit(at+i, &batch[i])
 		}

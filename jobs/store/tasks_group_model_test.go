@@ -195,7 +195,7 @@ func (n *groupNode) grant(kind string, skip func(*ReadyJob) bool, ticket *string
 	}
 }
 
-func (n *groupNode) submit(orders ...jobs.Order) write {
+func (n *groupNode) submit(orders ...jobs.TaskSpec) write {
 	return func(s *Store) string { return fmt.Sprint(s.TaskTable.Submit(n.t.Context(), orders)) }
 }
 
@@ -224,8 +224,8 @@ func pickRecent[T any](m *groupModel, from []T, last int) (v T) {
 	return pick(m, from[max(0, len(from)-last):]...)
 }
 
-func (m *groupModel) order(n *groupNode) jobs.Order {
-	o := jobs.Order{Owner: pick(m, "", "", "ann"), Priority: m.IntN(2), Retries: m.IntN(3), Action: jobs.Action{Kind: pick(m, modelKinds...)}}
+func (m *groupModel) order(n *groupNode) jobs.TaskSpec {
+	o := jobs.TaskSpec{Owner: pick(m, "", "", "ann"), Priority: m.IntN(2), Retries: m.IntN(3), Action: jobs.Action{Kind: pick(m, modelKinds...)}}
 	if key := pick(m, "a", "a", "a", "b", "b", ""); key != "" {
 		o.Group = jobs.Group{Key: key, Mode: pick(m, jobs.Ordered, jobs.Ordered, jobs.Ordered, jobs.Unique, jobs.Unique, jobs.Unique, jobs.Parallel)}
 	}
@@ -305,7 +305,7 @@ func (m *groupModel) step() {
 // submitAndCheck checks that new jobs go behind the open ones in the order of their batch, and that they
 // end only the jobs that they may replace.
 func (m *groupModel) submitAndCheck(n *groupNode) {
-	orders := []jobs.Order{m.order(n), m.order(n), m.order(n)}
+	orders := []jobs.TaskSpec{m.order(n), m.order(n), m.order(n)}
 	n.submit(orders...)(n.Store)
 	before := n.check()
 	earlier := maps.Clone(before)
@@ -391,8 +391,8 @@ func TestGroup_jobOvertakenInTheSameTransactionIsNotLeasedOrRevived(t *testing.T
 	for _, how := range []string{"lease", "renewal"} {
 		t.Run(how, func(t *testing.T) {
 			a, b := newGroupPair(t)
-			order := func(id byte) jobs.Order {
-				return jobs.Order{ID: jobs.ID{id}, Action: jobs.Action{Kind: "mail"}, Group: jobs.Group{Key: "g"}}
+			order := func(id byte) jobs.TaskSpec {
+				return jobs.TaskSpec{ID: jobs.ID{id}, Action: jobs.Action{Kind: "mail"}, Group: jobs.Group{Key: "g"}}
 			}
 			b.submit(order(1))(b.Store) // its clock is slower
 			a.submit(order(2))(a.Store)
@@ -415,8 +415,8 @@ func TestGroup_jobOvertakenInTheSameTransactionIsNotLeasedOrRevived(t *testing.T
 
 func TestGroup_heldJobBecomesReadyWhenAMergeMakesItParallel(t *testing.T) {
 	a, b := newGroupPair(t)
-	order := func(id byte, mode jobs.GroupMode) jobs.Order {
-		return jobs.Order{ID: jobs.ID{id}, Action: jobs.Action{Kind: "mail"}, Group: jobs.Group{Key: "g", Mode: mode}}
+	order := func(id byte, mode jobs.GroupMode) jobs.TaskSpec {
+		return jobs.TaskSpec{ID: jobs.ID{id}, Action: jobs.Action{Kind: "mail"}, Group: jobs.Group{Key: "g", Mode: mode}}
 	}
 	a.submit(order(1, jobs.Ordered), order(2, jobs.Ordered))(a.Store)
 	b.submit(order(2, jobs.Parallel))(b.Store)
@@ -429,8 +429,8 @@ func TestGroup_heldJobBecomesReadyWhenAMergeMakesItParallel(t *testing.T) {
 
 func TestFind_followsAGroupThatAMergeHasChanged(t *testing.T) {
 	a, b := newGroupPair(t)
-	order := func(key string) jobs.Order {
-		return jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Kind: "mail"}, Group: jobs.Group{Key: key}}
+	order := func(key string) jobs.TaskSpec {
+		return jobs.TaskSpec{ID: jobs.ID{1}, Action: jobs.Action{Kind: "mail"}, Group: jobs.Group{Key: key}}
 	}
 	a.submit(order("g"))(a.Store)
 	b.submit(order("h"))(b.Store)
@@ -446,8 +446,8 @@ func TestGroups_releaseStoresTheSameWhetherOrNotTheTaskIsLoaded(t *testing.T) {
 	const numGroups = 3
 	release := func(isLoaded bool) (map[jobs.ID]seenTask, []string) {
 		n := newGroupNode(t, "a", 0)
-		order := func(id, group byte, place int64) jobs.Order {
-			return jobs.Order{
+		order := func(id, group byte, place int64) jobs.TaskSpec {
+			return jobs.TaskSpec{
 				ID: jobs.ID{id, group}, Owner: "ann", Name: "<\"é\u2028\\>", Action: jobs.Action{Kind: modelKinds[id%2]},
 				Group: jobs.Group{Key: fmt.Sprint("g", group), Place: place},
 			}

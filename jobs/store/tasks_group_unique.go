@@ -169,7 +169,7 @@ func (s *TaskTable) ReplaceDeferred(ctx context.Context) error {
 }
 
 // ReplaceDeferredBy is ReplaceDeferred for the groups of submitted jobs.
-func (s *TaskTable) ReplaceDeferredBy(ctx context.Context, batch []jobs.Order, out []jobs.Outcome) error {
+func (s *TaskTable) ReplaceDeferredBy(ctx context.Context, batch []jobs.TaskSpec, out []jobs.Outcome) error {
 	var keys []uniqueKey
 	for i := range out {
 		key := uniqueKey{groupKey{out[i].Job.Owner, batch[i].Group.Key}, batch[i].Action.Kind}

@@ -11,13 +11,13 @@ type HandOff struct {
 	Lease *jobs.TaskLease
 }
 
-// NewSearchFor returns a search that finds only the job of an order, which is not stored yet. Its queries must name the
+// NewSearchFor returns a search that finds only the job of a spec, which is not stored yet. Its queries must name the
 // job's kind and no other.
-func (s *TaskTable) NewSearchFor(o *jobs.Order) *Search {
-	j := &ReadyJob{ID: o.ID, Kind: o.Action.Kind, Owner: o.Owner, Task: newTask(o), CreatedAt: s.LeaseTime(), priority: o.Priority}
+func (s *TaskTable) NewSearchFor(spec *jobs.TaskSpec) *Search {
+	j := &ReadyJob{ID: spec.ID, Kind: spec.Action.Kind, Owner: spec.Owner, Task: newTask(spec), CreatedAt: s.LeaseTime(), priority: spec.Priority}
 	search := s.NewSearch(1)
 	for _, sc := range []readyScope{{kind: j.Kind}, {j.Kind, j.Owner}} {
-		c := readyClass{readyScope: sc, class: o.Needs.Class()}
+		c := readyClass{readyScope: sc, class: spec.Needs.Class()}
 		search.classes[sc] = []jobs.Class{c.class}
 		search.lists[c] = &readyList{jobs: []*ReadyJob{j}, isAll: true}
 	}

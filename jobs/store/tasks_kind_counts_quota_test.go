@@ -38,20 +38,20 @@ func (s *quotaStore) reopen() {
 	jobstest.Check(s.t, err)
 }
 
-func (s *quotaStore) order(owner, kind, run string) jobs.Order {
+func (s *quotaStore) order(owner, kind, run string) jobs.TaskSpec {
 	s.submitted++
-	return jobs.Order{ID: jobs.KeyID("", "", fmt.Sprint(s.submitted)), Owner: owner, Action: jobs.Action{Kind: kind}, Tags: jobs.Tags{Run: run}}
+	return jobs.TaskSpec{ID: jobs.KeyID("", "", fmt.Sprint(s.submitted)), Owner: owner, Action: jobs.Action{Kind: kind}, Tags: jobs.Tags{Run: run}}
 }
 
-func (s *quotaStore) want(code jobs.Code, o jobs.Order) {
+func (s *quotaStore) want(code jobs.Code, o jobs.TaskSpec) {
 	s.t.Helper()
-	if _, err := s.TaskTable.Submit(s.t.Context(), []jobs.Order{o}); jobs.CodeOf(err) != code {
+	if _, err := s.TaskTable.Submit(s.t.Context(), []jobs.TaskSpec{o}); jobs.CodeOf(err) != code {
 		s.t.Errorf("a job of %s with kind %q and run %q: got %v, want the code %q", o.Owner, o.Action.Kind, o.Tags.Run, err, code)
 	}
 }
 
 // expire cancels jobs, and deletes them as the retention does.
-func (s *quotaStore) expire(orders ...jobs.Order) {
+func (s *quotaStore) expire(orders ...jobs.TaskSpec) {
 	var facts []Fact
 	for _, o := range orders {
 		facts = append(facts, Fact{ID: o.ID, Apply: func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }})
@@ -73,7 +73,7 @@ func TestKinds_shareSurvivesARestartAndIsFreedWithTheLastJob(t *testing.T) {
 	t.Parallel()
 	s := newQuotaStore(t)
 	share := maxKinds.Share("ann")
-	var batch []jobs.Order
+	var batch []jobs.TaskSpec
 	for i := range share {
 		batch = append(batch, s.order("ann", fmt.Sprint("k", i), ""))
 	}
@@ -173,7 +173,7 @@ func TestOldestTask_findsTheOldestJobInAnyClassAndPriority(t *testing.T) {
 	submit := func(priority int, needs jobs.Needs) time.Time {
 		o := s.order("ann", "a", "")
 		o.Priority, o.Needs = priority, needs
-		out, err := s.TaskTable.Submit(t.Context(), []jobs.Order{o})
+		out, err := s.TaskTable.Submit(t.Context(), []jobs.TaskSpec{o})
 		jobstest.Check(t, err)
 		return out[0].Job.CreatedAt
 	}
@@ -215,7 +215,7 @@ func TestKinds_openJobsAreCountedWithoutWritingTheTable(t *testing.T) {
 func TestExpire_deletesTheConflictsOfAJob(t *testing.T) {
 	s := newQuotaStore(t)
 	expired, kept := s.order("", "k", ""), s.order("", "k", "")
-	for _, o := range []jobs.Order{expired, kept} {
+	for _, o := range []jobs.TaskSpec{expired, kept} {
 		s.want("", o)
 		jobstest.Check(t, s.w.db.exec("INSERT INTO conflicts VALUES (?, zeroblob(64), 1, 1, '{}')", o.ID[:]))
 	}

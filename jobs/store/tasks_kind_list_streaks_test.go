@@ -16,7 +16,7 @@ func TestFailureStreaks_outlastARestart(t *testing.T) {
 	var failed []jobs.ID
 	for i := range byte(jobs.FailingJobs + 5) {
 		id := jobs.ID{1, i}
-		jobstest.Must(s.TaskTable.Submit(t.Context(), []jobs.Order{{ID: id, Action: jobs.Action{Kind: "k"}}}))
+		jobstest.Must(s.TaskTable.Submit(t.Context(), []jobs.TaskSpec{{ID: id, Action: jobs.Action{Kind: "k"}}}))
 		mustRecord(t, s, []store.Fact{{ID: id, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) { return j.Fail("no", at()) }}})
 		failed = append(failed, id)
 	}

@@ -15,25 +15,25 @@ func TestLeaseReady_seesChangesSinceTheSearch(t *testing.T) {
 	needs := jobs.Needs{Timeout: time.Hour}
 	for _, c := range []struct {
 		name      string
-		change    func(*quotaStore, jobs.Order)
+		change    func(*quotaStore, jobs.TaskSpec)
 		isLeased  bool
 		wantNeeds jobs.Needs
 	}{
-		{name: "unchanged", isLeased: true, change: func(*quotaStore, jobs.Order) {}},
-		{name: "resubmitted with other needs", isLeased: true, wantNeeds: needs, change: func(s *quotaStore, o jobs.Order) {
+		{name: "unchanged", isLeased: true, change: func(*quotaStore, jobs.TaskSpec) {}},
+		{name: "resubmitted with other needs", isLeased: true, wantNeeds: needs, change: func(s *quotaStore, o jobs.TaskSpec) {
 			o.Needs = needs
 			s.want("", o)
 		}},
-		{name: "leased", change: func(s *quotaStore, o jobs.Order) {
+		{name: "leased", change: func(s *quotaStore, o jobs.TaskSpec) {
 			_, err := s.Leases.LeaseJob(s.t.Context(), o.ID, "other", time.Hour)
 			jobstest.Check(t, err)
 		}},
-		{name: "cancelled", change: func(s *quotaStore, o jobs.Order) {
+		{name: "cancelled", change: func(s *quotaStore, o jobs.TaskSpec) {
 			cancel := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Cancel(at()) }
 			_, err := s.JobTable.Record(s.t.Context(), []Fact{{ID: o.ID, Apply: cancel}})
 			jobstest.Check(t, err)
 		}},
-		{name: "deleted, and its row number reused", change: func(s *quotaStore, o jobs.Order) {
+		{name: "deleted, and its row number reused", change: func(s *quotaStore, o jobs.TaskSpec) {
 			s.expire(o)
 			s.want("", s.order("", "k", ""))
 		}},

@@ -17,10 +17,10 @@ func BenchmarkLeaseTask(b *testing.B) {
 			b.Run(fmt.Sprintf("%s/%d", kind, n), func(b *testing.B) {
 				s := mustOpen(b, b.TempDir(), store.Options{Node: "a", DSN: "&_pragma=synchronous(off)"})
 				defer s.Close()
-				batch := make([]jobs.Order, 1000)
+				batch := make([]jobs.TaskSpec, 1000)
 				for at := 0; at < n; at += len(batch) {
 					for i := range batch {
-						batch[i] = jobs.Order{Owner: "anna", Action: jobs.Action{Kind: "copy"}}
+						batch[i] = jobs.TaskSpec{Owner: "anna", Action: jobs.Action{Kind: "copy"}}
 						if i%2 == 0 {
 							batch[i].Priority, batch[i].Needs.Cores = 1, 8+i%10
 						}

@@ -10,26 +10,26 @@ import (
 
 func TestTakeLast_takesTheLastSimilarJobAndPutsBackTheFirst(t *testing.T) {
 	t.Parallel()
-	var plain jobs.Order
+	var plain jobs.TaskSpec
 	for name, c := range map[string]struct {
 		isFair bool
-		later  jobs.Order // the options of b2, the last job that is not skipped
+		later  jobs.TaskSpec // the options of b2, the last job that is not skipped
 		want   string
 	}{
 		"alike":          {false, plain, "b2 a1 a2 b1"},
-		"lower priority": {false, jobs.Order{Priority: -1}, "b1 a1 a2 b2"},
-		"another owner":  {false, jobs.Order{Owner: "ann"}, "b1 a1 a2 b2"},
-		"another kind":   {false, jobs.Order{Action: jobs.Action{Kind: "j"}}, "b1 a1 a2 b2"},
-		"another class":  {false, jobs.Order{Needs: jobs.Needs{Cores: 2}}, "b2 a1 a2 b1"},
+		"lower priority": {false, jobs.TaskSpec{Priority: -1}, "b1 a1 a2 b2"},
+		"another owner":  {false, jobs.TaskSpec{Owner: "ann"}, "b1 a1 a2 b2"},
+		"another kind":   {false, jobs.TaskSpec{Action: jobs.Action{Kind: "j"}}, "b1 a1 a2 b2"},
+		"another class":  {false, jobs.TaskSpec{Needs: jobs.Needs{Cores: 2}}, "b2 a1 a2 b1"},
 		"fair":           {true, plain, "a2 a1 b1 b2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newLaneNode(t)
 			n.setFair(c.isFair)
 			c.later.Priority++
-			n.addAll("a1 a2 b1", jobs.Order{Priority: 1})
+			n.addAll("a1 a2 b1", jobs.TaskSpec{Priority: 1})
 			n.addAll("b2", c.later)
-			n.addAll("x1", jobs.Order{Priority: 1})
+			n.addAll("x1", jobs.TaskSpec{Priority: 1})
 
 			ctx, search, turns := t.Context(), n.TaskTable.NewSearch(1), &Turns{LabelsOnly: true}
 			q := &jobs.LeaseQuery{Kinds: []string{"k", "j"}}

@@ -9,10 +9,10 @@ import (
 )
 
 // order submits a job without an input and returns its ID.
-func (k *taskStore) order(n int, o jobs.Order) jobs.ID {
+func (k *taskStore) order(n int, o jobs.TaskSpec) jobs.ID {
 	k.t.Helper()
 	binary.BigEndian.PutUint32(o.ID[:], uint32(n)+1)
-	if _, err := k.TaskTable.Submit(k.t.Context(), []jobs.Order{o}); err != nil {
+	if _, err := k.TaskTable.Submit(k.t.Context(), []jobs.TaskSpec{o}); err != nil {
 		k.t.Fatal(err)
 	}
 	return o.ID
@@ -37,13 +37,13 @@ func TestLeaseTask_returnsFittingJobsByPriorityAndAge(t *testing.T) {
 	copying := jobs.Action{Kind: "copy"}
 	const gib = 1 << 30
 	for i := range 200 { // far more than firstReady
-		k.order(i, jobs.Order{Action: copying, Priority: 9, Needs: jobs.Needs{Cores: 2 + i%3, Arch: "arm64"}})
+		k.order(i, jobs.TaskSpec{Action: copying, Priority: 9, Needs: jobs.Needs{Cores: 2 + i%3, Arch: "arm64"}})
 	}
-	exact := k.order(200, jobs.Order{Action: copying, Needs: jobs.Needs{Memory: gib}})
-	plain := k.order(201, jobs.Order{Action: copying})
-	later := k.order(202, jobs.Order{Action: copying, Needs: jobs.Needs{Memory: 1000}})
-	urgent := k.order(203, jobs.Order{Action: copying, Priority: 1, Needs: jobs.Needs{Cores: 2, Arch: "amd64"}})
-	k.order(204, jobs.Order{Action: jobs.Action{Kind: "other"}, Priority: 9})
+	exact := k.order(200, jobs.TaskSpec{Action: copying, Needs: jobs.Needs{Memory: gib}})
+	plain := k.order(201, jobs.TaskSpec{Action: copying})
+	later := k.order(202, jobs.TaskSpec{Action: copying, Needs: jobs.Needs{Memory: 1000}})
+	urgent := k.order(203, jobs.TaskSpec{Action: copying, Priority: 1, Needs: jobs.Needs{Cores: 2, Arch: "amd64"}})
+	k.order(204, jobs.TaskSpec{Action: jobs.Action{Kind: "other"}, Priority: 9})
 
 	small := jobs.LeaseQuery{Kind: "copy", Has: jobs.Needs{Cores: 1, Memory: gib - 1, Arch: "amd64"}}
 	large := jobs.LeaseQuery{Kind: "copy", Has: jobs.Needs{Cores: 2, Memory: gib, Arch: "amd64"}}
@@ -62,7 +62,7 @@ func TestLeaseTask_returnsFittingJobsByPriorityAndAge(t *testing.T) {
 
 func TestSubmit_resubmissionUpdatesNeeds(t *testing.T) {
 	k := newTaskStore(t)
-	o := jobs.Order{Action: jobs.Action{Kind: "copy"}, Needs: jobs.Needs{Cores: 64}}
+	o := jobs.TaskSpec{Action: jobs.Action{Kind: "copy"}, Needs: jobs.Needs{Cores: 64}}
 	q := jobs.LeaseQuery{Kind: "copy", Has: jobs.Needs{Cores: 4}}
 	id := k.order(0, o)
 	if got := k.next(q); got != (jobs.ID{}) {
@@ -79,7 +79,7 @@ func TestLeaseTask_withoutKindLeasesOnlyOwnersJobs(t *testing.T) {
 	k := newTaskStore(t)
 	var want []jobs.ID
 	for i, owner := range []string{"anna", "ben", "", "anna", "ben"} {
-		id := k.order(i, jobs.Order{Owner: owner, Action: jobs.Action{Kind: "k" + owner[:min(i, len(owner))]}, Needs: jobs.Needs{Cores: 1 + i%2}})
+		id := k.order(i, jobs.TaskSpec{Owner: owner, Action: jobs.Action{Kind: "k" + owner[:min(i, len(owner))]}, Needs: jobs.Needs{Cores: 1 + i%2}})
 		if owner == "anna" {
 			want = append(want, id)
 		}

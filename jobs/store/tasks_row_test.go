@@ -68,14 +68,14 @@ func (k *taskStore) submit(id byte, input []byte, files ...[]byte) jobs.Job {
 	k.t.Helper()
 	u := k.upload(input)
 	defer u.Release()
-	o := jobs.Order{ID: jobs.ID{id}, Name: fmt.Sprint("job ", id), Retries: 1, Action: jobs.Action{Kind: "copy"}, Input: u}
+	o := jobs.TaskSpec{ID: jobs.ID{id}, Name: fmt.Sprint("job ", id), Retries: 1, Action: jobs.Action{Kind: "copy"}, Input: u}
 	for i, b := range files {
 		f := k.upload(b)
 		defer f.Release()
-		o.Files = append(o.Files, jobs.OrderFile{Path: fmt.Sprint("file", i), Upload: f})
+		o.Files = append(o.Files, jobs.TaskSpecFile{Path: fmt.Sprint("file", i), Upload: f})
 	}
 	k.attached[o.ID] = files
-	out, err := k.TaskTable.Submit(k.t.Context(), []jobs.Order{o})
+	out, err := k.TaskTable.Submit(k.t.Context(), []jobs.TaskSpec{o})
 	if err != nil {
 		k.t.Fatal(err)
 	}

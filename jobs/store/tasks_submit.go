@@ -12,12 +12,12 @@ import (
 // Submit commits program jobs and returns the outcomes in order. Like Enqueue, Submit returns the
 // stored job for a known ID and rejects jobs over a limit. The caller must hold the uploads until
 // Submit returns.
-func (s *TaskTable) Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error) {
+func (s *TaskTable) Submit(ctx context.Context, batch []jobs.TaskSpec) ([]jobs.Outcome, error) {
 	return s.SubmitTo(ctx, batch, nil)
 }
 
 // SubmitTo is Submit, and hands off the batch's only job unless h is nil.
-func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff) ([]jobs.Outcome, error) {
+func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.TaskSpec, h *HandOff) ([]jobs.Outcome, error) {
 	rows, actions := make([]jobs.Job, len(batch)), make([][]byte, len(batch))
 	out := make([]jobs.Outcome, len(batch))
 	for i := range batch {
@@ -37,7 +37,7 @@ func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff
 	valid := make([]submission, 0, len(batch))
 	for i := range batch {
 		if out[i].Err == nil {
-			valid = append(valid, submission{order: &batch[i], job: &rows[i], action: actions[i], out: &out[i], by: submitterOf(ctx, batch[i].Parent), handOff: h})
+			valid = append(valid, submission{spec: &batch[i], job: &rows[i], action: actions[i], out: &out[i], by: submitterOf(ctx, batch[i].Parent), handOff: h})
 		}
 	}
 	linkSequences(valid, batch, out)
@@ -71,10 +71,10 @@ func (s *TaskTable) SubmitTo(ctx context.Context, batch []jobs.Order, h *HandOff
 }
 
 // uploadsOf returns the input of a submission, which may be nil, followed by the attached files.
-func uploadsOf(o *jobs.Order) []jobs.Upload {
-	out := make([]jobs.Upload, 1, 1+len(o.Files))
-	out[0] = o.Input
-	for _, f := range o.Files {
+func uploadsOf(spec *jobs.TaskSpec) []jobs.Upload {
+	out := make([]jobs.Upload, 1, 1+len(spec.Files))
+	out[0] = spec.Input
+	for _, f := range spec.Files {
 		out = append(out, f.Upload)
 	}
 	return out
@@ -82,7 +82,7 @@ func uploadsOf(o *jobs.Order) []jobs.Upload {
 
 // submission is a program job to store and the destination of its outcome.
 type submission struct {
-	order  *jobs.Order
+	spec   *jobs.TaskSpec
 	job    *jobs.Job
 	action []byte
 	out    *jobs.Outcome
@@ -106,10 +106,10 @@ func (w *intakeWriter) submitPending() error {
 
 		for _, s := range group[stored:] {
 			if s.followsRefusal() {
-				*s.out = jobs.Outcome{Job: *s.job, Err: jobs.ErrEarlierRefused(s.order.Group.Key)}
+				*s.out = jobs.Outcome{Job: *s.job, Err: jobs.ErrEarlierRefused(s.spec.Group.Key)}
 				continue
 			}
-			*s.out, err = w.submit(s.order, *s.job, s.action, s.by)
+			*s.out, err = w.submit(s.spec, *s.job, s.action, s.by)
 			if err != nil {
 				return err
 			}
@@ -135,7 +135,7 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 	}
 
 	for i, s := range group {
-		refusal, err := w.checkNew(s.order, s.job, s.by)
+		refusal, err := w.checkNew(s.spec, s.job, s.by)
 		if err != nil {
 			return i, err
 		}
@@ -143,7 +143,7 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 			return i, w.rows.dropRows()
 		}
 
-		*s.out, err = w.addTask(s.order, &rows[i], s.action, s.handOff)
+		*s.out, err = w.addTask(s.spec, &rows[i], s.action, s.handOff)
 		if err != nil {
 			return i, err
 		}
@@ -153,14 +153,14 @@ func (w *intakeWriter) submitNew(group []submission) (stored int, err error) {
 }
 
 // submit stores a program job.
-func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, by submitter) (jobs.Outcome, error) {
+func (w *intakeWriter) submit(spec *jobs.TaskSpec, j jobs.Job, action []byte, by submitter) (jobs.Outcome, error) {
 	if w.parked.has(j.ID) {
-		if out, done, err := w.submitDuplicate(o, j, action); done || err != nil {
+		if out, done, err := w.submitDuplicate(spec, j, action); done || err != nil {
 			return out, err
 		}
 	}
 
-	refusal, err := w.checkNew(o, &j, by)
+	refusal, err := w.checkNew(spec, &j, by)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -172,34 +172,34 @@ func (w *intakeWriter) submit(o *jobs.Order, j jobs.Job, action []byte, by submi
 			return jobs.Outcome{}, err
 		}
 		if isNew {
-			return w.addTask(o, &rows[0], action, nil)
+			return w.addTask(spec, &rows[0], action, nil)
 		}
 	}
 
-	if out, done, err := w.submitDuplicate(o, j, action); done || err != nil {
+	if out, done, err := w.submitDuplicate(spec, j, action); done || err != nil {
 		return out, err
 	}
 	return jobs.Outcome{Job: j, Err: refusal}, nil
 }
 
 // checkNew returns a refusal if a new job's parent forbids it, or if it would exceed a limit.
-func (w *intakeWriter) checkNew(o *jobs.Order, j *jobs.Job, by submitter) (refusal, err error) {
+func (w *intakeWriter) checkNew(spec *jobs.TaskSpec, j *jobs.Job, by submitter) (refusal, err error) {
 	if !jobs.Reserved(j.Kind) { // a change of a schedule is stored like a job, but is not a submit
-		refusal, err = w.checkParent(by, j.Owner, o.Group.Key)
+		refusal, err = w.checkParent(by, j.Owner, spec.Group.Key)
 	}
 	if refusal != nil || err != nil {
 		return refusal, err
 	}
-	return w.checkLimits(o, j, by.purpose)
+	return w.checkLimits(spec, j, by.purpose)
 }
 
 // checkLimits returns an error if a new job would exceed a limit.
-func (w *intakeWriter) checkLimits(o *jobs.Order, j *jobs.Job, p space.Purpose) (refusal, err error) {
+func (w *intakeWriter) checkLimits(spec *jobs.TaskSpec, j *jobs.Job, p space.Purpose) (refusal, err error) {
 	if j.Kind != jobs.CronKind { // a schedule can be changed or removed at the limit; see CheckOpenJobs
 		refusal = w.counts.checkOpenLimits(j.Owner, p)
 	}
 	if refusal == nil {
-		refusal = w.refs.checkQuota(j.Owner, p, uploadsOf(o)...)
+		refusal = w.refs.checkQuota(j.Owner, p, uploadsOf(spec)...)
 	}
 	if refusal == nil {
 		refusal = w.kinds.checkQuota(j.Owner, j.Kind)
@@ -207,16 +207,16 @@ func (w *intakeWriter) checkLimits(o *jobs.Order, j *jobs.Job, p space.Purpose) 
 	if refusal != nil {
 		return refusal, nil
 	}
-	return w.tallies.checkQuota(j, o.Tags)
+	return w.tallies.checkQuota(j, spec.Tags)
 }
 
 // submitDuplicate handles the submission of a job that already exists. If done is false, the job is new.
-func (w *intakeWriter) submitDuplicate(o *jobs.Order, j jobs.Job, action []byte) (out jobs.Outcome, done bool, err error) {
+func (w *intakeWriter) submitDuplicate(spec *jobs.TaskSpec, j jobs.Job, action []byte) (out jobs.Outcome, done bool, err error) {
 	old, found, err := w.rows.get(j.ID)
 	if err != nil {
 		return out, false, err
 	}
-	if out, done, err := w.submitParked(o, j, action, old, found); done || err != nil || !found {
+	if out, done, err := w.submitParked(spec, j, action, old, found); done || err != nil || !found {
 		return out, done, err
 	}
 
@@ -225,20 +225,20 @@ func (w *intakeWriter) submitDuplicate(o *jobs.Order, j jobs.Job, action []byte)
 	}
 
 	out = duplicateOutcome(old, &j)
-	refusePurged(o, &out)
+	refusePurged(spec, &out)
 	if out.Err == nil {
-		err = errors.Join(w.updateNeeds(o, old), w.refs.keepInputs(old, uploadsOf(o), false))
+		err = errors.Join(w.updateNeeds(spec, old), w.refs.keepInputs(old, uploadsOf(spec), false))
 	}
 	if out.Err == nil && err == nil {
-		out.Ticket, err = w.leases.leaseTo(o, old)
+		out.Ticket, err = w.leases.leaseTo(spec, old)
 	}
 	return out, true, err
 }
 
-// refusePurged turns the outcome of a repeated key into a conflict if its job was purged, since the order may be new work.
+// refusePurged turns the outcome of a repeated key into a conflict if its job was purged, since the spec may be new work.
 // The runner gets the job, because under --key it must know that the job has run.
-func refusePurged(o *jobs.Order, out *jobs.Outcome) {
-	if out.Existed && out.Job.Purged && !o.Tags.IsOfRunner() {
+func refusePurged(spec *jobs.TaskSpec, out *jobs.Outcome) {
+	if out.Existed && out.Job.Purged && !spec.Tags.IsOfRunner() {
 		out.Existed = false
 		out.Err = jobs.Errorf(jobs.CodeConflict, "this Idempotency-Key was already used for job %s, which was purged; use a new key for new work", out.Job.ID)
 	}
@@ -246,7 +246,7 @@ func refusePurged(o *jobs.Order, out *jobs.Outcome) {
 
 // submitParked is submit for a job that has a parked version or has lost its input. If done is
 // false, the caller continues with a normal submission.
-func (w *intakeWriter) submitParked(o *jobs.Order, j jobs.Job, action []byte, old row, found bool) (out jobs.Outcome, done bool, err error) {
+func (w *intakeWriter) submitParked(spec *jobs.TaskSpec, j jobs.Job, action []byte, old row, found bool) (out jobs.Outcome, done bool, err error) {
 	if !found {
 		if !w.parked.has(j.ID) {
 			return out, false, nil
@@ -262,18 +262,18 @@ func (w *intakeWriter) submitParked(o *jobs.Order, j jobs.Job, action []byte, ol
 		return out, false, nil
 	}
 
-	brief := jobs.NewBrief(o, action)
+	brief := jobs.NewBrief(spec, action)
 	if err := brief.Read(); err != nil {
 		return out, false, err
 	}
 	now := w.rows.stamp()
-	if brief.Group, err = w.members.assignPlace(j.Owner, o.Group, micros(now)); err != nil {
+	if brief.Group, err = w.members.assignPlace(j.Owner, spec.Group, micros(now)); err != nil {
 		return out, false, err
 	}
 
 	resent, _ := old.job.Resend(now)
 	full := jobs.Row{Job: resent, Ext: old.ext, Brief: brief}
-	for _, u := range uploadsOf(o) { // applyVersion adds the references
+	for _, u := range uploadsOf(spec) { // applyVersion adds the references
 		if b := smallBytes(u); b != nil {
 			w.refs.arrived[u.Content().Sum] = b
 		}
@@ -284,35 +284,35 @@ func (w *intakeWriter) submitParked(o *jobs.Order, j jobs.Job, action []byte, ol
 
 	r, _, err := w.rows.get(j.ID)
 	if out = (jobs.Outcome{Job: r.job, LSeq: r.lseq}); err == nil {
-		out.Ticket, err = w.leases.leaseTo(o, r)
+		out.Ticket, err = w.leases.leaseTo(spec, r)
 	}
 	return out, true, err
 }
 
 // addTask confirms a row that insertProgramRows has inserted (see keepRow), and adds the job's task and blobs.
-func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte, h *HandOff) (_ jobs.Outcome, err error) {
+func (w *intakeWriter) addTask(spec *jobs.TaskSpec, r *row, action []byte, h *HandOff) (_ jobs.Outcome, err error) {
 	if err := w.jobs.keepRow(r); err != nil {
 		return jobs.Outcome{}, err
 	}
 
 	j := &r.job
-	t := &cachedTask{id: j.ID, created: micros(r.job.CreatedAt), name: toValidUTF8(o.Name), taskRow: taskRow{
-		Task: newTask(o),
-		n:    r.n, kind: j.Kind, owner: j.Owner, priority: o.Priority, files: fileSums(o),
+	t := &cachedTask{id: j.ID, created: micros(r.job.CreatedAt), name: toValidUTF8(spec.Name), taskRow: taskRow{
+		Task: newTask(spec),
+		n:    r.n, kind: j.Kind, owner: j.Owner, priority: spec.Priority, files: fileSums(spec),
 	}}
 	if input := t.Input; input.Size > 0 {
 		t.input = input.Sum[:]
 	}
-	if t.Group, err = w.members.assignPlace(j.Owner, o.Group, t.created); err != nil {
+	if t.Group, err = w.members.assignPlace(j.Owner, spec.Group, t.created); err != nil {
 		return jobs.Outcome{}, err
 	}
 
 	ticket := ""
 	now := w.clock.now()
-	t.RunAt, t.MaxBackoff = o.StartAfter(now), o.MaxBackoff
+	t.RunAt, t.MaxBackoff = spec.StartAfter(now), spec.MaxBackoff
 	t.Task = t.Schedule(now)
-	if o.TTL > 0 && t.Phase == jobs.Ready {
-		t.Task = t.Lease(o.Worker, now, o.TTL)
+	if spec.TTL > 0 && t.Phase == jobs.Ready {
+		t.Task = t.Lease(spec.Worker, now, spec.TTL)
 		t.By = w.opt.Node
 		w.rows.cacheRow(*r)
 		ticket = w.leases.issueTicket(j, &t.Task)
@@ -327,29 +327,29 @@ func (w *intakeWriter) addTask(o *jobs.Order, r *row, action []byte, h *HandOff)
 	if err := w.tasks.insert(t, action); err != nil {
 		return jobs.Outcome{}, err
 	}
-	for _, u := range uploadsOf(o) {
+	for _, u := range uploadsOf(spec) {
 		if err := w.refs.addUpload(r.n, asInput, u); err != nil {
 			return jobs.Outcome{}, err
 		}
 	}
 
 	w.parked.markForRecheck(j.ID)
-	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.tasks.attachBriefToLastChange(r, o.Input)
+	return jobs.Outcome{Job: r.job, LSeq: r.lseq, Ticket: ticket}, w.tasks.attachBriefToLastChange(r, spec.Input)
 }
 
-// newTask returns the task of an order, without its group and its times.
-func newTask(o *jobs.Order) jobs.Task {
+// newTask returns the task of a spec, without its group and its times.
+func newTask(spec *jobs.TaskSpec) jobs.Task {
 	input := jobs.EmptyContent
-	if o.Input != nil {
-		input = o.Input.Content()
+	if spec.Input != nil {
+		input = spec.Input.Content()
 	}
-	return jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Input: input, Headers: o.Headers}
+	return jobs.Task{Name: spec.Name, Tags: spec.Tags, Retries: spec.Retries, Needs: spec.Needs, Input: input, Headers: spec.Headers}
 }
 
 // fileSums returns the value of the column tasks.files, nil if no attached file has any bytes.
-func fileSums(o *jobs.Order) (sums []byte) {
+func fileSums(spec *jobs.TaskSpec) (sums []byte) {
 	seen := map[jobs.Value]bool{}
-	for _, f := range o.Files {
+	for _, f := range spec.Files {
 		if c := f.Upload.Content(); c.Size > 0 && !seen[c.Sum] {
 			seen[c.Sum] = true
 			sums = append(sums, c.Sum[:]...)
@@ -360,7 +360,7 @@ func fileSums(o *jobs.Order) (sums []byte) {
 
 // updateNeeds applies the resource needs of a resubmitted job, since the old needs may have fitted no
 // worker.
-func (w *intakeWriter) updateNeeds(o *jobs.Order, r row) error {
+func (w *intakeWriter) updateNeeds(spec *jobs.TaskSpec, r row) error {
 	if r.job.Rank > jobs.Failed {
 		return nil
 	}
@@ -369,8 +369,8 @@ func (w *intakeWriter) updateNeeds(o *jobs.Order, r row) error {
 		return err
 	}
 
-	needs := o.Needs
-	if o.OmitsTimeout && !o.Tags.IsOfRunner() { // the kind's default may have changed; a run's flags replace the old ones
+	needs := spec.Needs
+	if spec.OmitsTimeout && !spec.Tags.IsOfRunner() { // the kind's default may have changed; a run's flags replace the old ones
 		needs.Timeout = t.Needs.Timeout
 	}
 	blocksGroup := t.Group.Key != "" && needs.Arch == jobs.NoArch // no worker could lease the job
@@ -384,18 +384,18 @@ func (w *intakeWriter) updateNeeds(o *jobs.Order, r row) error {
 
 // leaseTo leases a job to the submitter, if the submission has a TTL, no other worker holds the job,
 // its scheduled start has come and it has no group.
-func (w *leaseWriter) leaseTo(o *jobs.Order, r row) (ticket string, err error) {
-	if o.TTL <= 0 || r.job.Ended() {
+func (w *leaseWriter) leaseTo(spec *jobs.TaskSpec, r row) (ticket string, err error) {
+	if spec.TTL <= 0 || r.job.Ended() {
 		return "", nil
 	}
 	t, found, err := w.tasks.get(r.n)
 	if err != nil || !found {
 		return "", err
 	}
-	isHeldByOther := t.Phase == jobs.Leased && t.Worker != o.Worker
+	isHeldByOther := t.Phase == jobs.Leased && t.Worker != spec.Worker
 	if isHeldByOther || t.Phase == jobs.Scheduled || t.Group.Key != "" {
 		return "", nil
 	}
-	t.Task = t.Task.Lease(o.Worker, w.clock.now(), o.TTL)
+	t.Task = t.Task.Lease(spec.Worker, w.clock.now(), spec.TTL)
 	return w.issueTicket(&r.job, &t.Task), w.tasks.saveAndReplicate(&t)
 }

@@ -3,15 +3,15 @@ package store
 import "workmanager/jobs"
 
 // linkSequences links each submission with InSequence set to the outcome of the previous one in its group.
-// The slice valid holds one submission for each order in batch whose outcome in out has no error.
-func linkSequences(valid []submission, batch []jobs.Order, out []jobs.Outcome) {
+// The slice valid holds one submission for each spec in batch whose outcome in out has no error.
+func linkSequences(valid []submission, batch []jobs.TaskSpec, out []jobs.Outcome) {
 	last := map[string]*jobs.Outcome{}
 	for i := range batch {
-		o := &batch[i]
+		spec := &batch[i]
 		var previous *jobs.Outcome
-		if o.InSequence {
-			previous = last[o.Group.Key]
-			last[o.Group.Key] = &out[i]
+		if spec.InSequence {
+			previous = last[spec.Group.Key]
+			last[spec.Group.Key] = &out[i]
 		}
 		if out[i].Err == nil {
 			valid[0].previous = previous

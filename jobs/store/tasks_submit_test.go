@@ -24,10 +24,10 @@ func TestSubmit_batchEqualsItsJobsOneByOne(t *testing.T) {
 		limits.OpenJobs, limits.ClientJobs = 1+random.Int64N(ids), 1+random.Int64N(ids/2)
 		grouped, single := newLimitedTaskStore(t, limits), newLimitedTaskStore(t, limits)
 		for range 5 {
-			batch := make([]jobs.Order, 2+random.IntN(40))
+			batch := make([]jobs.TaskSpec, 2+random.IntN(40))
 			var want []string
 			for i := range batch {
-				batch[i] = jobs.Order{
+				batch[i] = jobs.TaskSpec{
 					ID:     jobs.ID{1 + byte(random.IntN(ids))},
 					Owner:  []string{"", "ann", "bob"}[random.IntN(3)],
 					Action: jobs.Action{Kind: []string{"copy", "copy", "move", "not a kind"}[random.IntN(4)]},
@@ -54,7 +54,7 @@ func TestSubmit_batchEqualsItsJobsOneByOne(t *testing.T) {
 }
 
 // outcomesOf submits a batch and describes the outcome of each job.
-func (k *taskStore) outcomesOf(batch []jobs.Order) (described []string) {
+func (k *taskStore) outcomesOf(batch []jobs.TaskSpec) (described []string) {
 	out, err := k.TaskTable.Submit(k.t.Context(), batch)
 	if err != nil {
 		return []string{err.Error()}

@@ -36,11 +36,11 @@ type LeaseReply struct {
 	TTL    float64  `json:"ttl"` // seconds
 	Nodes  []string `json:"nodes"`
 	Apart  bool     `json:"apart,omitempty"`
-	Orders
+	Instructions
 }
 
-// Orders are commands included in every response to a worker. An older worker ignores them.
-type Orders struct {
+// Instructions are commands included in every response to a worker. An older worker ignores them.
+type Instructions struct {
 	Drain bool    `json:"drain,omitempty"` // release all leases and exit
 	Idle  float64 `json:"idle,omitempty"`  // idle timeout in seconds; 0 keeps the worker's own setting, negative means none
 	// Quarantined is why the worker gets no jobs until an operator lifts its
@@ -98,7 +98,7 @@ type Report struct {
 type ReportReply struct {
 	Verdicts []string `json:"verdicts"`
 	Nodes    []string `json:"nodes"`
-	Orders
+	Instructions
 }
 
 // The verdicts, which are a node's replies to a report. See jobs.Verdict.

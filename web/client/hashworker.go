@@ -69,7 +69,7 @@ func (p *pairState) hasFailed(node string, within time.Duration) bool {
 
 // timedCommands are a node's commands to the worker, with the time when they were received.
 type timedCommands struct {
-	jobs.Orders
+	jobs.Instructions
 	at time.Time
 }
 
@@ -88,7 +88,7 @@ func (c *Client) Lease(ctx context.Context, w jobs.Worker, capacity jobs.Capacit
 	}
 
 	var leases []jobs.Lease
-	var orders api.Orders
+	var instructions api.Instructions
 	isPartitioned := false
 	start := time.Now()
 	node, err := c.postToAnyNode(ctx, leasePath, body, preferred, wait+longPollGrace, func(text []byte) error {
@@ -96,7 +96,7 @@ func (c *Client) Lease(ctx context.Context, w jobs.Worker, capacity jobs.Capacit
 		if err != nil {
 			return err
 		}
-		leases, orders = granted, reply.Orders
+		leases, instructions = granted, reply.Instructions
 		isPartitioned = reply.Apart
 		c.addDiscoveredNodes(reply.Nodes)
 		return nil
@@ -104,7 +104,7 @@ func (c *Client) Lease(ctx context.Context, w jobs.Worker, capacity jobs.Capacit
 	if err != nil {
 		return nil, err
 	}
-	c.setCommands(node, orders)
+	c.setCommands(node, instructions)
 
 	other := node
 	if isPartitioned {
@@ -178,7 +178,7 @@ func (c *Client) Report(ctx context.Context, w jobs.Worker, batch []jobs.Report)
 // indexes of verdicts.
 func (c *Client) sendReports(ctx context.Context, w jobs.Worker, batch []jobs.Report, indexes []int, preferred string, verdicts []jobs.Verdict) error {
 	body := wire.AppendReportRequest(nil, w, batch, indexes)
-	var orders api.Orders
+	var instructions api.Instructions
 	node, err := c.postToAnyNode(ctx, reportPath, body, preferred, reportTimeout, func(text []byte) error {
 		received, reply, err := wire.ReadReportReply(text, len(indexes))
 		if err != nil {
@@ -189,18 +189,18 @@ func (c *Client) sendReports(ctx context.Context, w jobs.Worker, batch []jobs.Re
 			verdicts[i] = received[n]
 		}
 		c.addDiscoveredNodes(reply.Nodes)
-		orders = reply.Orders
+		instructions = reply.Instructions
 		return nil
 	})
 	if err == nil {
-		c.setCommands(node, orders)
+		c.setCommands(node, instructions)
 	}
 	return err
 }
 
 // setCommands stores a node's commands to the worker, and removes expired ones.
-func (c *Client) setCommands(node string, o api.Orders) {
-	latest := timedCommands{Orders: jobs.Orders{Drain: o.Drain, Idle: jobs.IdleForEver, Quarantined: o.Quarantined}, at: time.Now()}
+func (c *Client) setCommands(node string, o api.Instructions) {
+	latest := timedCommands{Instructions: jobs.Instructions{Drain: o.Drain, Idle: jobs.IdleForEver, Quarantined: o.Quarantined}, at: time.Now()}
 	if o.Idle >= 0 {
 		latest.Idle = time.Duration(min(o.Idle, maxIdle.Seconds()) * float64(time.Second))
 	}

@@ -466,7 +466,7 @@ func TestWorker_orders(t *testing.T) {
 				}
 				answer := func(s said) func(*http.Request, []byte) (int, any) {
 					return func(r *http.Request, _ []byte) (int, any) {
-						return 200, api.LeaseReply{Apart: true, Orders: api.Orders{Drain: s.drain, Idle: s.idle}}
+						return 200, api.LeaseReply{Apart: true, Instructions: api.Instructions{Drain: s.drain, Idle: s.idle}}
 					}
 				}
 				n.set("a", answer(c.a))
@@ -500,7 +500,7 @@ func TestWorker_orders_with_reports(t *testing.T) {
 	n.set("a", leaser(1))
 	l := mustLease(t, c)
 	n.set("a", func(*http.Request, []byte) (int, any) {
-		return 200, api.ReportReply{Verdicts: []string{api.VerdictKept}, Orders: api.Orders{Drain: true}}
+		return 200, api.ReportReply{Verdicts: []string{api.VerdictKept}, Instructions: api.Instructions{Drain: true}}
 	})
 	if _, err := c.Report(t.Context(), someWorker, reportOn(l)); err != nil {
 		t.Fatal(err)

@@ -114,7 +114,7 @@ func pinFiles(ctx context.Context, tasks Tasks, o *submission) error {
 			}
 			return err
 		}
-		o.Files = append(o.Files, jobs.OrderFile{Path: f.Path, Executable: f.Executable, Upload: held})
+		o.Files = append(o.Files, jobs.TaskSpecFile{Path: f.Path, Executable: f.Executable, Upload: held})
 	}
 
 	return nil

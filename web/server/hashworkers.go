@@ -58,7 +58,7 @@ func (s *hashServer) lease(ctx context.Context, req api.LeaseRequest) (leaseRepl
 
 	out := leaseReply{leases: leases}
 	out.Nodes, out.Apart = s.nodes()
-	out.Orders = s.workerCommands(who)
+	out.Instructions = s.workerCommands(who)
 	for i := range leases {
 		leases[i].Ticket = s.ticket(ctx, leases[i].ID)
 		out.TTL = leases[i].TTL.Seconds()
@@ -145,7 +145,7 @@ func (s *hashServer) report(ctx context.Context, req reportRequest) (reportReply
 		out.verdicts[indexes[i]] = v
 	}
 
-	out.Orders = s.workerCommands(who)
+	out.Instructions = s.workerCommands(who)
 	return out, nil
 }
 
@@ -159,9 +159,9 @@ func (r *reportReply) appendJSON(b []byte) []byte {
 	return wire.AppendReportReply(b, r.verdicts, r.ReportReply)
 }
 
-func (s *hashServer) workerCommands(who jobs.Worker) api.Orders {
-	o := s.leaser.Orders(who)
-	out := api.Orders{Drain: o.Drain, Idle: o.Idle.Seconds(), Quarantined: o.Quarantined}
+func (s *hashServer) workerCommands(who jobs.Worker) api.Instructions {
+	o := s.leaser.Instructions(who)
+	out := api.Instructions{Drain: o.Drain, Idle: o.Idle.Seconds(), Quarantined: o.Quarantined}
 	if o.Idle < 0 {
 		out.Idle = -1
 	}

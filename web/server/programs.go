@@ -18,13 +18,13 @@ type Registry interface {
 	Programs(ctx context.Context) (registry.Programs, error)
 	// AddProgram registers p idempotently. If p has no version, it gets the next version number. The caller
 	// remains responsible for releasing the files.
-	AddProgram(ctx context.Context, p registry.Program, files []jobs.OrderFile) (registry.Program, jobs.Durability, error)
+	AddProgram(ctx context.Context, p registry.Program, files []jobs.TaskSpecFile) (registry.Program, jobs.Durability, error)
 	// RemoveProgram removes NAME@VERSION, or all versions of NAME, and returns the removed versions.
 	RemoveProgram(ctx context.Context, kind string) (registry.Programs, jobs.Durability, error)
 	// RemoveRegistration is like RemoveProgram, but removes only the registration with this ID.
 	RemoveRegistration(ctx context.Context, kind string, id jobs.ID) (registry.Programs, jobs.Durability, error)
 	// Allows returns an error if the registry forbids the submission.
-	Allows(ctx context.Context, o *jobs.Order) error
+	Allows(ctx context.Context, spec *jobs.TaskSpec) error
 
 	// HandlerPrograms returns the versions that the calling worker of the fleet must run, and HandlerFile
 	// opens their files.
@@ -129,7 +129,7 @@ func (s *registryServer) addProgram(w http.ResponseWriter, r *http.Request, p re
 		return nil, d, err
 	}
 	o := &submission{fileRefs: in.Files}
-	defer releaseUploads(&o.Order)
+	defer releaseUploads(&o.TaskSpec)
 	if err := pinFiles(r.Context(), s.tasks, o); err != nil {
 		return nil, d, err
 	}

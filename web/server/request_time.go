@@ -18,8 +18,8 @@ import (
 const day = 24 * time.Hour
 
 // checkLeasable rejects a delayed job that its submitter wants to lease at once.
-func checkLeasable(o *jobs.Order) error {
-	if o.TTL > 0 && o.RunAt.After(time.Now()) {
+func checkLeasable(spec *jobs.TaskSpec) error {
+	if spec.TTL > 0 && spec.RunAt.After(time.Now()) {
 		return jobs.Invalid("query", "lease", "value_error.const", "a job with delay or run_at cannot be leased on submission; remove lease, as in POST /v1/kinds/mail/jobs?delay=10m")
 	}
 	return nil

@@ -61,7 +61,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	hash := &hashServer{gate: g, transport: t, log: cfg.Log, leaser: cfg.Leaser, keeper: cfg.Keeper}
 	browse := &browseServer{audit: audit, browser: cfg.Browser, newID: cfg.NewID}
 	limits := &limitServer{transport: t, audit: audit, limiter: cfg.Limiter, newID: cfg.NewID}
-	schedules := &cronServer{gate: g, transport: t, scheduler: cfg.Scheduler, reader: cfg.Reader, hasClient: cfg.HasClient, maxInput: cfg.Limits.InputBytes}
+	schedules := &cronServer{gate: g, transport: t, cron: cfg.Cron, reader: cfg.Reader, hasClient: cfg.HasClient, maxInput: cfg.Limits.InputBytes}
 	registry := &registryServer{transport: t, audit: audit, registry: cfg.Registry, tasks: cfg.Tasks, newID: cfg.NewID}
 	handlers := &handlerServer{transport: t, registry: cfg.Registry, keeper: cfg.Keeper, report: cfg.ReportHandlers, nodes: hash.nodes}
 	status := &statusServer{

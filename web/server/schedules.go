@@ -21,8 +21,8 @@ import (
 	"workmanager/web/server/upload"
 )
 
-// Scheduler stores schedules. A schedule's name is unique only among the schedules of its owner.
-type Scheduler interface {
+// Cron stores schedules. A schedule's name is unique only among the schedules of its owner.
+type Cron interface {
 	// List returns the schedules of an owner, or of all owners for "".
 	List(ctx context.Context, owner string) ([]cron.Status, error)
 	Get(ctx context.Context, owner, name string) (cron.Status, error)
@@ -39,7 +39,7 @@ const maxScheduleBody = 64 << 10
 type cronServer struct {
 	gate      *admission.Gate
 	transport *transport
-	scheduler Scheduler
+	cron      Cron
 	reader    jobFinder
 	hasClient func(name string) bool
 	maxInput  int64
@@ -77,7 +77,7 @@ func (s *cronServer) explainMissing(err error, owner string) error {
 }
 
 func (s *cronServer) list(w http.ResponseWriter, r *http.Request, owner string) error {
-	all, err := s.scheduler.List(r.Context(), owner)
+	all, err := s.cron.List(r.Context(), owner)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (s *cronServer) list(w http.ResponseWriter, r *http.Request, owner string) 
 }
 
 func (s *cronServer) get(w http.ResponseWriter, r *http.Request, owner string) error {
-	status, err := s.scheduler.Get(r.Context(), owner, r.PathValue("name"))
+	status, err := s.cron.Get(r.Context(), owner, r.PathValue("name"))
 	if err != nil {
 		return s.explainMissing(err, owner)
 	}
@@ -111,7 +111,7 @@ func (s *cronServer) put(w http.ResponseWriter, r *http.Request, owner string) e
 		return err
 	}
 
-	status, d, err := s.scheduler.Set(ctx, owner, name, spec)
+	status, d, err := s.cron.Set(ctx, owner, name, spec)
 	s.gate.Audit.JobAction(ctx, "schedule", scheduleTarget(owner, name), spec.Kind, err)
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (s *cronServer) run(w http.ResponseWriter, r *http.Request, owner string) e
 	}
 
 	ctx, name := r.Context(), r.PathValue("name")
-	out, err := s.scheduler.Run(ctx, owner, name, key)
+	out, err := s.cron.Run(ctx, owner, name, key)
 	err = s.explainMissing(err, owner)
 	s.gate.Audit.JobAction(ctx, "run", scheduleTarget(owner, name), out.Job.Kind, err)
 	if err != nil {
@@ -198,11 +198,11 @@ func (s *cronServer) removeSchedule(ctx context.Context, owner, name string) (jo
 	// If an operator gave no owner, check first that the schedule exists. While the peer is unreachable, Remove
 	// succeeds for any name, so the operator would not learn that the owner is missing.
 	if owner == "" && !s.gate.Open {
-		if _, err := s.scheduler.Get(ctx, owner, name); err != nil {
+		if _, err := s.cron.Get(ctx, owner, name); err != nil {
 			return jobs.Durability{}, err
 		}
 	}
-	return s.scheduler.Remove(ctx, owner, name)
+	return s.cron.Remove(ctx, owner, name)
 }
 
 // scheduleTarget names a schedule in the audit log.
@@ -260,18 +260,18 @@ func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
 		}
 	}
 
-	o := &job.Order
-	wrong.add(checkScheduleArgs(o.Action.Args))
+	task := &job.TaskSpec
+	wrong.add(checkScheduleArgs(task.Action.Args))
 
 	spec.Cron = strings.Join(strings.Fields(spec.Cron), " ")
 	spec.Zone = cmp.Or(spec.Zone, "UTC")
-	spec.Kind = o.Action.Kind
-	spec.Args = o.Action.Args
-	spec.Label = o.Tags.Label
-	spec.Priority = o.Priority
-	spec.Retries = o.Retries
-	spec.Timeout = o.Needs.Timeout
-	spec.MaxBackoff = o.MaxBackoff
+	spec.Kind = task.Action.Kind
+	spec.Args = task.Action.Args
+	spec.Label = task.Tags.Label
+	spec.Priority = task.Priority
+	spec.Retries = task.Retries
+	spec.Timeout = task.Needs.Timeout
+	spec.MaxBackoff = task.MaxBackoff
 	spec.OmitsRetries = body["retries"] == nil
 	spec.HasNoTimeout = body["timeout"] != nil && spec.Timeout == 0
 	return spec, wrong.err()

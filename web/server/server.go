@@ -32,7 +32,7 @@ type Config struct {
 	Status     StatusReporter
 	Insight    Insight
 	Quarantine Quarantiner
-	Scheduler  Scheduler
+	Cron       Cron
 	// Problems computes api.Status.Problems from the part of a status that the caller may see. It may be nil.
 	Problems func(*api.Status) []api.StatusProblem
 	// HasClient reports whether a client has a valid token.

@@ -64,15 +64,14 @@ type idFunc func(ctx context.Context, key string) (jobs.ID, error)
 type Leaser interface {
 	Lease(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, error)
 	Report(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error)
-	// Orders returns the commands for the worker, which are sent with each response.
-	Orders(w jobs.Worker) jobs.Orders
+	// Instructions returns the commands for the worker, which are sent with each response.
+	Instructions(w jobs.Worker) jobs.Instructions
 	// Nodes returns the known URLs of both nodes. apart is set if the nodes cannot reach each other, so that
 	// each may have jobs that the other lacks.
 	Nodes() (urls []string, apart bool)
 }
 
-// Fleet is the API's access to the scheduler that launches and terminates instances. It is unrelated to Scheduler,
-// which stores cron schedules.
+// Fleet is the API's access to the scheduler that launches and terminates instances.
 type Fleet interface {
 	// Fleet returns the scheduler's instances and its latest decisions.
 	Fleet(ctx context.Context) (api.FleetStatus, error)
@@ -121,7 +120,7 @@ type Tasks interface {
 	// has attached to a job. Missing blobs and other clients' blobs both yield jobs.CodeNotUploaded.
 	Hold(ctx context.Context, sum jobs.Value) (jobs.Upload, error)
 	// Submit commits the jobs and returns an outcome for each. It does not release the inputs.
-	Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error)
+	Submit(ctx context.Context, batch []jobs.TaskSpec, ack jobs.Ack) ([]jobs.Outcome, error)
 	// Reschedule moves the start of a delayed job to at, and returns one outcome. A zero or past time
 	// means now, which leaves a job that is already due unchanged.
 	Reschedule(ctx context.Context, id jobs.ID, at time.Time, ack jobs.Ack) ([]jobs.Outcome, error)

@@ -178,7 +178,7 @@ func (k *taskQueue) Keep(ctx context.Context, u jobs.Upload) error {
 	return k.Blobs.Keep(ctx, unwrapUpload(u))
 }
 
-func (k *taskQueue) Submit(ctx context.Context, orders []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
+func (k *taskQueue) Submit(ctx context.Context, orders []jobs.TaskSpec, ack jobs.Ack) ([]jobs.Outcome, error) {
 	orders = slices.Clone(orders)
 	for i := range orders {
 		o := &orders[i]

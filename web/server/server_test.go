@@ -189,7 +189,7 @@ type fake struct {
 	lease   func(ctx context.Context, w jobs.Worker, c jobs.Capacity) ([]jobs.Lease, error)
 	report  func(w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error)
 	list    func(q jobs.ListQuery) (jobs.List, error)
-	orders  jobs.Orders
+	orders  jobs.Instructions
 	log     *slog.Logger
 	limits  func(*jobs.Limits)
 	proxies auth.Proxies
@@ -266,13 +266,13 @@ func (f *fake) Report(_ context.Context, w jobs.Worker, batch []jobs.Report) ([]
 }
 func (f *fake) Nodes() ([]string, bool) { return nil, false }
 
-func (f *fake) Orders(jobs.Worker) jobs.Orders { return f.orders }
+func (f *fake) Instructions(jobs.Worker) jobs.Instructions { return f.orders }
 
 // noPrograms is an empty registry.
 type noPrograms struct{ server.Registry }
 
 func (noPrograms) Programs(context.Context) (registry.Programs, error) { return nil, nil }
-func (noPrograms) Allows(context.Context, *jobs.Order) error           { return nil }
+func (noPrograms) Allows(context.Context, *jobs.TaskSpec) error        { return nil }
 
 // server returns a Server over f.
 func (f *fake) server(t testing.TB) *server.Server {

@@ -56,7 +56,7 @@ func (s *submitServer) submit(w http.ResponseWriter, r *http.Request) error {
 
 // commitSubmission commits one job, releases its uploads and writes the response.
 func (s *submitServer) commitSubmission(w http.ResponseWriter, r *http.Request, sub *submission) error {
-	defer releaseUploads(&sub.Order)
+	defer releaseUploads(&sub.TaskSpec)
 
 	if sub.isProgram {
 		p := params{r: r}
@@ -72,7 +72,7 @@ func (s *submitServer) commitSubmission(w http.ResponseWriter, r *http.Request, 
 
 	var job api.Job
 	if sub.isProgram {
-		job = s.submittedJobResponse(r.Context(), &sub.Order, out)
+		job = s.submittedJobResponse(r.Context(), &sub.TaskSpec, out)
 	} else {
 		job = wire.JobOf(viewOf(out.Job, out.Durability))
 	}

@@ -44,7 +44,7 @@ const (
 type chunk struct {
 	lines  []chunkLine
 	jobs   []jobs.Job
-	orders []jobs.Order       // program jobs
+	specs  []jobs.TaskSpec    // program jobs
 	bytes  int64              // estimated memory
 	claims []*admission.Claim // the reservations for that memory, made when the chunk is queued
 
@@ -56,8 +56,8 @@ type chunk struct {
 // chunkLine is one line: a job of the chunk, or an error.
 type chunkLine struct {
 	line      int64
-	err       error  // if nil, the line is the next element of the chunk's jobs or orders
-	isProgram bool   // the line is a program job, and so is in orders
+	err       error  // if nil, the line is the next element of the chunk's jobs or specs
+	isProgram bool   // the line is a program job, and so is in specs
 	group     string // "" if the line has none, or could not be read that far
 }
 
@@ -386,9 +386,9 @@ func (b *batchRequest) parseLine(c *chunk, reader *lineReader, line int64, text 
 				l.Parent = b.parents[line-1]
 			}
 			if err = b.s.prepareProgramJob(b.ctx, &l); err == nil {
-				c.orders = append(c.orders, l.Order)
+				c.specs = append(c.specs, l.TaskSpec)
 			} else {
-				releaseUploads(&l.Order)
+				releaseUploads(&l.TaskSpec)
 			}
 			c.add(chunkLine{line: line, err: err, isProgram: true, group: l.Group.Key})
 			return
@@ -440,7 +440,7 @@ func (b *batchStream) queueChunk(c *chunk) bool {
 			b.openChunk.claims = append(b.openChunk.claims, c.claims...)
 			b.openChunk.lines = append(b.openChunk.lines, c.lines...)
 			b.openChunk.jobs = append(b.openChunk.jobs, c.jobs...)
-			b.openChunk.orders = append(b.openChunk.orders, c.orders...)
+			b.openChunk.specs = append(b.openChunk.specs, c.specs...)
 			b.openChunk.isOrdered = b.openChunk.isOrdered || c.isOrdered
 			c.reset()
 			chunks.Put(c)
@@ -452,14 +452,14 @@ func (b *batchStream) queueChunk(c *chunk) bool {
 
 func (c *chunk) reset() {
 	clear(c.lines) // let the errors be garbage collected
-	clear(c.orders)
-	*c = chunk{lines: c.lines[:0], jobs: c.jobs[:0], orders: c.orders[:0]}
+	clear(c.specs)
+	*c = chunk{lines: c.lines[:0], jobs: c.jobs[:0], specs: c.specs[:0]}
 }
 
 // release releases the uploads of the chunk's program jobs.
 func (c *chunk) release() {
-	for i := range c.orders {
-		releaseUploads(&c.orders[i])
+	for i := range c.specs {
+		releaseUploads(&c.specs[i])
 	}
 }
 
@@ -527,13 +527,13 @@ func (b *batchStream) commit(c *chunk, out []byte) []byte {
 		hashOutcomes = refuseAll(len(c.jobs), err)
 	}
 
-	// Submit gets a copy of the orders, because c.release modifies c.orders.
-	programOutcomes, orderErr := b.submitChecked(len(c.orders), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(c.orders), b.ack) })
-	if orderErr != nil {
-		programOutcomes = refuseAll(len(c.orders), orderErr)
+	// Submit gets a copy of the specs, because c.release modifies c.specs.
+	programOutcomes, programErr := b.submitChecked(len(c.specs), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(c.specs), b.ack) })
+	if programErr != nil {
+		programOutcomes = refuseAll(len(c.specs), programErr)
 	}
 	if c.isOrdered {
-		b.recordRefusals(c.orders, programOutcomes)
+		b.recordRefusals(c.specs, programOutcomes)
 	}
 	c.release()
 

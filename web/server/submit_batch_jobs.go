@@ -81,7 +81,7 @@ func (b *batchRequest) parseChunk(body []byte) (*chunk, error) {
 		return nil, err
 	}
 
-	c := &chunk{orders: make([]jobs.Order, 0, len(lines))}
+	c := &chunk{specs: make([]jobs.TaskSpec, 0, len(lines))}
 	reader := lineReader{max: b.s.limits.DataBytes, receive: b.receive}
 	for i, line := range lines {
 		b.parseLine(c, &reader, int64(i+1), line)
@@ -91,48 +91,48 @@ func (b *batchRequest) parseChunk(body []byte) (*chunk, error) {
 
 // commitJobs makes a chunk durable and returns its replies. The reply to an accepted line includes the job.
 func (b *batchRequest) commitJobs(c *chunk, form replyForm) []byte {
-	// "hashed" has the outcomes of the hash jobs, and "ordered" those of the program jobs (c.orders).
+	// "hashed" has the outcomes of the hash jobs, and "submitted" those of the program jobs (c.specs).
 	hashed, err := b.submitChecked(len(c.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, c.jobs, b.ack) })
 	if err != nil {
 		hashed = refuseAll(len(c.jobs), err)
 	}
-	orders := c.orders
-	ordered := b.submitEach(orders)
-	b.reserveExisting(ordered, c.bytes)
+	specs := c.specs
+	submitted := b.submitEach(specs)
+	b.reserveExisting(submitted, c.bytes)
 
 	replies := make([]byte, 0, len(c.lines)*jobReplyBytes)
 	for _, l := range c.lines {
-		var order *jobs.Order
+		var spec *jobs.TaskSpec
 		var o jobs.Outcome
 		switch {
 		case l.err != nil:
 			o.Err = l.err
 		case l.isProgram:
-			order, orders = &orders[0], orders[1:]
-			o, ordered = ordered[0], ordered[1:]
+			spec, specs = &specs[0], specs[1:]
+			o, submitted = submitted[0], submitted[1:]
 		default:
 			o, hashed = hashed[0], hashed[1:]
 		}
-		replies = b.appendJob(replies, l.line, order, &o, form)
+		replies = b.appendJob(replies, l.line, spec, &o, form)
 	}
 	return replies
 }
 
-// submitEach submits the orders, and returns the outcome that each would have had if submitted alone. Tasks.Submit
-// rejects the whole list if the peer is too old, or lacks the disk space, for one order. So a rejected list is split
+// submitEach submits the specs, and returns the outcome that each would have had if submitted alone. Tasks.Submit
+// rejects the whole list if the peer is too old, or lacks the disk space, for one spec. So a rejected list is split
 // in halves, which are submitted separately.
-func (b *batchRequest) submitEach(orders []jobs.Order) []jobs.Outcome {
-	outcomes, err := b.submitChecked(len(orders), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(orders), b.ack) })
+func (b *batchRequest) submitEach(specs []jobs.TaskSpec) []jobs.Outcome {
+	outcomes, err := b.submitChecked(len(specs), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(specs), b.ack) })
 	if err == nil {
 		return outcomes
 	}
 	code := jobs.CodeOf(err)
 	mayConcernOne := code == jobs.CodeUnavailable || code == jobs.CodeDiskFull // a single order may have caused the error
-	if len(orders) == 1 || !mayConcernOne || b.ctx.Err() != nil {
-		return refuseAll(len(orders), err)
+	if len(specs) == 1 || !mayConcernOne || b.ctx.Err() != nil {
+		return refuseAll(len(specs), err)
 	}
-	half := len(orders) / 2
-	return append(b.submitEach(orders[:half]), b.submitEach(orders[half:])...)
+	half := len(specs) / 2
+	return append(b.submitEach(specs[:half]), b.submitEach(specs[half:])...)
 }
 
 func refuseAll(n int, err error) []jobs.Outcome {
@@ -159,14 +159,14 @@ func (b *batchRequest) reserveExisting(outcomes []jobs.Outcome, inUse int64) {
 }
 
 // appendJob is like appendOutcome, but the reply to an accepted line includes the job. order is nil for a hash job.
-func (b *batchRequest) appendJob(out []byte, line int64, order *jobs.Order, o *jobs.Outcome, form replyForm) []byte {
+func (b *batchRequest) appendJob(out []byte, line int64, spec *jobs.TaskSpec, o *jobs.Outcome, form replyForm) []byte {
 	if o.Err != nil {
 		return b.appendOutcome(out, line, o)
 	}
 
 	var job api.Job
-	if order != nil {
-		job = b.s.submittedJobResponse(b.ctx, order, *o)
+	if spec != nil {
+		job = b.s.submittedJobResponse(b.ctx, spec, *o)
 	} else {
 		job = wire.JobOf(viewOf(o.Job, o.Durability))
 	}

@@ -120,8 +120,8 @@ func TestBatchJobs_lineEqualsSingleSubmission(t *testing.T) {
 // oldPeerTasks refuses a list with a delayed job, as a node does whose peer lacks delays.
 type oldPeerTasks struct{ *taskQueue }
 
-func (k oldPeerTasks) Submit(ctx context.Context, orders []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
-	if slices.ContainsFunc(orders, func(o jobs.Order) bool { return !o.RunAt.IsZero() }) {
+func (k oldPeerTasks) Submit(ctx context.Context, orders []jobs.TaskSpec, ack jobs.Ack) ([]jobs.Outcome, error) {
+	if slices.ContainsFunc(orders, func(o jobs.TaskSpec) bool { return !o.RunAt.IsZero() }) {
 		return nil, jobs.Errorf(jobs.CodeUnavailable, "upgrade the peer first")
 	}
 	return k.taskQueue.Submit(ctx, orders, ack)

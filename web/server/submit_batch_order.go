@@ -20,9 +20,9 @@ func (p *lineReader) groupOf(start []byte) string {
 	return m.sub.Group.Key
 }
 
-// rejectRestOfGroups removes the program jobs (orders) from c that follow a refused line of their group.
+// rejectRestOfGroups removes the program jobs from c that follow a refused line of their group.
 func (b *batchStream) rejectRestOfGroups(c *chunk) {
-	orders, kept := c.orders, c.orders[:0]
+	specs, kept := c.specs, c.specs[:0]
 	for i := range c.lines {
 		l := &c.lines[i]
 		if l.err != nil {
@@ -32,27 +32,27 @@ func (b *batchStream) rejectRestOfGroups(c *chunk) {
 		if !l.isProgram {
 			continue
 		}
-		o := orders[0]
-		orders = orders[1:]
+		spec := specs[0]
+		specs = specs[1:]
 		l.err = b.refused.Check(l.group)
 		if l.err != nil {
-			releaseUploads(&o)
+			releaseUploads(&spec)
 			continue
 		}
-		o.InSequence = l.group != ""
-		kept = append(kept, o)
+		spec.InSequence = l.group != ""
+		kept = append(kept, spec)
 	}
-	clear(c.orders[len(kept):])
-	c.orders = kept
+	clear(c.specs[len(kept):])
+	c.specs = kept
 }
 
-// recordRefusals adds to b.refused the group of each order whose outcome is an error. A job that was stored, but not
+// recordRefusals adds to b.refused the group of each spec whose outcome is an error. A job that was stored, but not
 // on both nodes as ack=both requires, has such an error. The later jobs of its group in the same commit are then
 // stored too, and recordRefusals gives them the same error.
-func (b *batchStream) recordRefusals(orders []jobs.Order, outcomes []jobs.Outcome) {
+func (b *batchStream) recordRefusals(specs []jobs.TaskSpec, outcomes []jobs.Outcome) {
 	first := map[string]error{}
-	for i := range orders {
-		group, out := orders[i].Group.Key, &outcomes[i]
+	for i := range specs {
+		group, out := specs[i].Group.Key, &outcomes[i]
 		switch {
 		case group == "":
 		case out.Err == nil:

@@ -128,7 +128,7 @@ type firstChunkFails struct {
 	fault func([]jobs.Outcome) error
 }
 
-func (k firstChunkFails) Submit(ctx context.Context, orders []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
+func (k firstChunkFails) Submit(ctx context.Context, orders []jobs.TaskSpec, ack jobs.Ack) ([]jobs.Outcome, error) {
 	out, err := k.taskQueue.Submit(ctx, orders, ack)
 	if k.calls.Add(1) == 1 {
 		time.Sleep(50 * time.Millisecond)
@@ -162,7 +162,7 @@ type heldSubmits struct {
 	release chan struct{}
 }
 
-func (k heldSubmits) Submit(ctx context.Context, orders []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
+func (k heldSubmits) Submit(ctx context.Context, orders []jobs.TaskSpec, ack jobs.Ack) ([]jobs.Outcome, error) {
 	k.calls.Add(1)
 	<-k.release
 	return k.taskQueue.Submit(ctx, orders, ack)

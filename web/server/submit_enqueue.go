@@ -17,7 +17,7 @@ func (s *submitServer) enqueue(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	defer releaseUploads(&sub.Order)
+	defer releaseUploads(&sub.TaskSpec)
 	out, err := s.enqueueOne(w, r, &sub)
 	if err != nil {
 		return err

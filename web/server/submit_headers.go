@@ -10,7 +10,7 @@ import (
 	"workmanager/web/api"
 )
 
-// This file reads the headers of a job (jobs.Order.Headers). They are as private as the input, so no error
+// This file reads the headers of a job (jobs.TaskSpec.Headers). They are as private as the input, so no error
 // quotes a value.
 
 // setHeaders reads the member "headers" of a JSON job.

@@ -14,7 +14,7 @@ import (
 	"workmanager/web/server/upload"
 )
 
-// This file turns a request into a jobs.Order, the submission of a program job (a task). The methods of
+// This file turns a request into a jobs.TaskSpec, the submission of a program job (a task). The methods of
 // params read query parameters, and collect all validation errors in p.problems.
 
 // queryOptions are the options of a query that depend on no other, in the order in which their errors are reported.
@@ -151,7 +151,7 @@ func (s *submitServer) readProgramQuery(p *params, sub *submission, kind string)
 
 // prepareProgramJob sets the ID, the owner and the files of a program job, and validates the job.
 func (s *submitServer) prepareProgramJob(ctx context.Context, sub *submission) (err error) {
-	if err := checkLeasable(&sub.Order); err != nil {
+	if err := checkLeasable(&sub.TaskSpec); err != nil {
 		return err
 	}
 	sub.Owner = rights.OwnerOf(ctx)
@@ -162,23 +162,23 @@ func (s *submitServer) prepareProgramJob(ctx context.Context, sub *submission) (
 		err = sub.Check()
 	}
 	if err == nil {
-		err = s.registry.Allows(ctx, new(sub.Order)) // a copy, or sub would escape to the heap, for hash jobs too
+		err = s.registry.Allows(ctx, new(sub.TaskSpec)) // a copy, or sub would escape to the heap, for hash jobs too
 	}
 	return err
 }
 
 // submittedJobResponse returns the response for a program job that was just submitted.
-func (s *submitServer) submittedJobResponse(ctx context.Context, o *jobs.Order, out jobs.Outcome) api.Job {
-	if out.Existed || o.Group.IsOrdered() { // the job may have ended already, or be waiting for its group
+func (s *submitServer) submittedJobResponse(ctx context.Context, spec *jobs.TaskSpec, out jobs.Outcome) api.Job {
+	if out.Existed || spec.Group.IsOrdered() { // the job may have ended already, or be waiting for its group
 		return jobAfterWrite(ctx, s.reader, out)
 	}
 
-	out.Defaults.Apply(o)
+	out.Defaults.Apply(spec)
 	v := viewOf(out.Job, out.Durability)
-	task := jobs.Task{Name: o.Name, Tags: o.Tags, Retries: o.Retries, Needs: o.Needs, Group: o.Group, RunAt: o.StartAfter(out.Job.CreatedAt)}
+	task := jobs.Task{Name: spec.Name, Tags: spec.Tags, Retries: spec.Retries, Needs: spec.Needs, Group: spec.Group, RunAt: spec.StartAfter(out.Job.CreatedAt)}
 	v.Task = new(task.Schedule(time.Now()))
-	if o.Input != nil {
-		v.Task.Input = o.Input.Content()
+	if spec.Input != nil {
+		v.Task.Input = spec.Input.Content()
 	}
 	return wire.JobOf(v)
 }

@@ -42,7 +42,7 @@ func (s *submitServer) runJob(w http.ResponseWriter, r *http.Request, read jobRe
 	if err != nil {
 		return err
 	}
-	defer releaseUploads(&sub.Order)
+	defer releaseUploads(&sub.TaskSpec)
 
 	out, err := s.enqueueOne(w, r, &sub)
 	if err != nil {

@@ -14,16 +14,16 @@ import (
 	"workmanager/web/server/upload"
 )
 
-// submission is a job of either type, as read by every route. The Order goes to the store unchanged.
+// submission is a job of either type, as read by every route. The TaskSpec goes to the store unchanged.
 type submission struct {
-	jobs.Order        // a hash job uses only Priority
-	key        string // idempotency key, or ""
-	ack        jobs.Ack
+	jobs.TaskSpec        // a hash job uses only Priority
+	key           string // idempotency key, or ""
+	ack           jobs.Ack
 
 	isProgram bool
-	fileRefs  []api.JobFile // resolved to Order.Files by pinFiles
+	fileRefs  []api.JobFile // resolved to TaskSpec.Files by pinFiles
 
-	// combineOptions turns these into fields of the Order.
+	// combineOptions turns these into fields of the TaskSpec.
 	delay                          time.Duration
 	hasGroup, isUnique, isParallel bool
 
@@ -33,15 +33,15 @@ type submission struct {
 	checkpoints int // number of checkpoints to keep
 }
 
-// releaseUploads releases the input and the files of an order. A committed job has its own references.
-func releaseUploads(o *jobs.Order) {
-	for _, f := range o.Files {
+// releaseUploads releases the input and the files of a spec. A committed job has its own references.
+func releaseUploads(spec *jobs.TaskSpec) {
+	for _, f := range spec.Files {
 		f.Upload.Release()
 	}
-	if o.Input != nil {
-		o.Input.Release()
+	if spec.Input != nil {
+		spec.Input.Release()
 	}
-	o.Input, o.Files = nil, nil
+	spec.Input, spec.Files = nil, nil
 }
 
 // readData decodes the body of r, in form f, into d. A returned error ends the request; d.Check reports
@@ -204,7 +204,7 @@ func (s *submitServer) enqueueOne(w http.ResponseWriter, r *http.Request, sub *s
 	var j jobs.Job
 	if ctx := r.Context(); sub.isProgram {
 		if err = s.prepareProgramJob(ctx, sub); err == nil {
-			out, err = s.tasks.Submit(ctx, []jobs.Order{sub.Order}, sub.ack)
+			out, err = s.tasks.Submit(ctx, []jobs.TaskSpec{sub.TaskSpec}, sub.ack)
 		}
 	} else if j, err = s.newJob(ctx, sub, rights.OwnerOf(ctx)); err == nil {
 		out, err = s.queue.EnqueueOne(ctx, j, sub.ack)

@@ -41,7 +41,7 @@ func (w *worker) leaseLoop(ctx context.Context) error {
 		case err == nil:
 			w.recordCall(true)
 			w.logQuarantine()
-			w.applyOrders()
+			w.applyInstructions()
 			if retry.recordSuccess() {
 				w.log.Info("leasing works again")
 			}

@@ -305,7 +305,7 @@ func (w *worker) report(ctx context.Context, batch []pendingReport, timeout time
 		w.idleFrom = now
 	}
 	w.mu.Unlock()
-	w.applyOrders()
+	w.applyInstructions()
 	notify(w.hasRoom)
 	return nil
 }

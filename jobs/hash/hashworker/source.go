@@ -25,7 +25,7 @@ type Suspect interface {
 	Quarantined() string
 }
 
-// Director is a Source that also relays the nodes' commands (jobs.Orders), which the worker reads after every
+// Director is a Source that also relays the nodes' commands (jobs.Instructions), which the worker reads after every
 // successful call. Without a Director a worker keeps its initial settings.
 type Director interface {
 	// Orders returns whether the worker must release its leases and exit, and the idle timeout (0 for

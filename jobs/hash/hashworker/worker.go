@@ -174,7 +174,7 @@ type worker struct {
 
 	kernel string // name of the kernel that runs when all lanes are full
 
-	director         Director    // nil: the Source gives no orders
+	director         Director    // nil: the Source gives no instructions
 	stopLeasing      func()      // ends leasing, and so Run
 	draining         atomic.Bool // the Director has ordered a drain
 	suspect          Suspect     // nil: the Source does not report quarantines
@@ -340,8 +340,8 @@ func (w *worker) logQuarantine() {
 	w.quarantineReason = why
 }
 
-// applyOrders ends the worker on a drain order.
-func (w *worker) applyOrders() {
+// applyInstructions ends the worker on an instruction to drain.
+func (w *worker) applyInstructions() {
 	if w.director == nil {
 		return
 	}

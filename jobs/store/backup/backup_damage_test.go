@@ -69,14 +69,14 @@ func sampleStore(t *testing.T) string {
 	for _, b := range sampleBlobs {
 		u, err := s.Blobs.Upload(t.Context(), bytes.NewReader(b.data), 1<<20)
 		jobstest.Check(t, err)
-		order := jobs.Order{ID: b.job, Name: b.name(), Action: jobs.Action{Kind: "copy", Args: []jobs.Arg{"--fast"}}}
+		order := jobs.TaskSpec{ID: b.job, Name: b.name(), Action: jobs.Action{Kind: "copy", Args: []jobs.Arg{"--fast"}}}
 		switch b.role {
 		case "input":
 			order.Input = u
 		case "file":
-			order.Files = []jobs.OrderFile{{Path: "file", Upload: u}}
+			order.Files = []jobs.TaskSpecFile{{Path: "file", Upload: u}}
 		}
-		_, err = s.TaskTable.Submit(t.Context(), []jobs.Order{order})
+		_, err = s.TaskTable.Submit(t.Context(), []jobs.TaskSpec{order})
 		jobstest.Check(t, err)
 		if b.role == "output" {
 			leased, err := s.Leases.LeaseJob(t.Context(), b.job, "w", time.Hour)
@@ -362,9 +362,9 @@ func TestSalvage_groupContinuesInOrderAfterAJobWithoutInput(t *testing.T) {
 	s := openStore(t, dir)
 	u, err := s.Blobs.Upload(t.Context(), bytes.NewReader([]byte(input)), 1<<20)
 	jobstest.Check(t, err)
-	var orders []jobs.Order
+	var orders []jobs.TaskSpec
 	for _, id := range []jobs.ID{{3}, {2}, {1}} {
-		orders = append(orders, jobs.Order{ID: id, Action: jobs.Action{Kind: "copy"}, Group: jobs.Group{Key: "g"}})
+		orders = append(orders, jobs.TaskSpec{ID: id, Action: jobs.Action{Kind: "copy"}, Group: jobs.Group{Key: "g"}})
 	}
 	orders[0].Input = u
 	_, err = s.TaskTable.Submit(t.Context(), orders)

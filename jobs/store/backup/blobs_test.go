@@ -64,7 +64,7 @@ func taskLoad(ctx context.Context, s *store.Store, client byte) (n int, err erro
 		if err != nil {
 			break
 		}
-		_, serr := s.TaskTable.Submit(on, []jobs.Order{{ID: id, Retries: 1, Action: jobs.Action{Kind: "copy"}, Input: u, Files: []jobs.OrderFile{{Path: "file", Upload: file}}}})
+		_, serr := s.TaskTable.Submit(on, []jobs.TaskSpec{{ID: id, Retries: 1, Action: jobs.Action{Kind: "copy"}, Input: u, Files: []jobs.TaskSpecFile{{Path: "file", Upload: file}}}})
 		expect(serr)
 		u.Release()
 		file.Release()
@@ -315,7 +315,7 @@ func submitInput(s *store.Store, id jobs.ID, input []byte) error {
 		return err
 	}
 	defer u.Release()
-	_, err = s.TaskTable.Submit(context.Background(), []jobs.Order{{ID: id, Action: jobs.Action{Kind: "copy"}, Input: u}})
+	_, err = s.TaskTable.Submit(context.Background(), []jobs.TaskSpec{{ID: id, Action: jobs.Action{Kind: "copy"}, Input: u}})
 	return err
 }
 

@@ -49,10 +49,10 @@ func TestActivity_listsDelayedJobsWhoseDelayIsNoWait(t *testing.T) {
 	retried := f.submit(1, 1)
 	l := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
 	jobstest.Must(f.tasks.Dispatcher.Report(f.alice, []jobs.TaskReport{{Ticket: l.Ticket, Error: "busy"}}))
-	var orders []jobs.Order
+	var orders []jobs.TaskSpec
 	for i, name := range []string{"late", "soon"} {
 		runAt := f.now.Add(time.Duration(20-10*i) * time.Minute)
-		orders = append(orders, jobs.Order{ID: jobs.ID{9, byte(i)}, Owner: "alice", Name: name, RunAt: runAt, Action: jobs.Action{Kind: "gzip"}})
+		orders = append(orders, jobs.TaskSpec{ID: jobs.ID{9, byte(i)}, Owner: "alice", Name: name, RunAt: runAt, Action: jobs.Action{Kind: "gzip"}})
 	}
 	jobstest.Must(f.tasks.Dispatcher.Submit(f.alice, orders, jobs.AckDefault))
 

@@ -66,7 +66,7 @@ func (m *filterModel) seed() {
 	var toFail, toCancel []jobs.ID
 	for batch := range 4 {
 		m.now = m.now.Add(time.Second)
-		var orders []jobs.Order
+		var orders []jobs.TaskSpec
 		var hashJobs []jobs.Job
 		for i := range 50 {
 			o := m.randomOrder(jobs.ID{byte(batch), byte(i), 1})
@@ -116,9 +116,9 @@ func (m *filterModel) seed() {
 	m.load()
 }
 
-func (m *filterModel) randomOrder(id jobs.ID) jobs.Order {
+func (m *filterModel) randomOrder(id jobs.ID) jobs.TaskSpec {
 	rng := m.rng
-	o := jobs.Order{
+	o := jobs.TaskSpec{
 		ID: id, Owner: pick(rng, "alice", "bob"), Name: pick(rng, "", "in-1", "in-2", "IN-1", "out-1"), Retries: 1,
 		Tags:   jobs.Tags{Run: pick(rng, "", "logs~1", "logs~2"), Label: pick(rng, "", "day", "night")},
 		Action: jobs.Action{Kind: pick(rng, "mail", "charge")},
@@ -600,8 +600,8 @@ func TestAct_filterByGroupOrWaitingStopsNoRun(t *testing.T) {
 func TestAct_dryRunExcludesJobsWhoseInputHasExpired(t *testing.T) {
 	f := newFixture(t)
 	input := jobstest.Must(f.tasks.Blobs.Receive(f.alice, strings.NewReader("in")))
-	order := jobs.Order{ID: jobs.ID{9}, Owner: "alice", Action: jobs.Action{Kind: "gzip"}, Input: input}
-	jobstest.Must(f.tasks.Dispatcher.Submit(f.alice, []jobs.Order{order}, jobs.AckDefault))
+	order := jobs.TaskSpec{ID: jobs.ID{9}, Owner: "alice", Action: jobs.Action{Kind: "gzip"}, Input: input}
+	jobstest.Must(f.tasks.Dispatcher.Submit(f.alice, []jobs.TaskSpec{order}, jobs.AckDefault))
 	withoutInput := f.submit(1, 0)
 	f.work("w", "bad header")
 	f.work("w", "bad header")

@@ -43,10 +43,10 @@ func newFixture(t testing.TB) *fixture {
 
 // submit adds n gzip jobs to alice's run "logs~1" and returns the ID of the first.
 func (f *fixture) submit(n, retries int) jobs.ID {
-	batch := make([]jobs.Order, n)
+	batch := make([]jobs.TaskSpec, n)
 	for i := range batch {
 		f.submitted++
-		batch[i] = jobs.Order{
+		batch[i] = jobs.TaskSpec{
 			ID: jobs.ID{byte(f.submitted >> 8), byte(f.submitted)}, Owner: "alice", Retries: retries,
 			Tags: jobs.Tags{Run: "logs~1"}, Action: jobs.Action{Kind: "gzip", Args: []jobs.Arg{"-9"}},
 		}

@@ -52,8 +52,8 @@ func (m *groupModel) leaseReady() {
 }
 
 // add submits n jobs like o. Their IDs are random, like those of idempotency keys.
-func (m *groupModel) add(n int, o jobs.Order) {
-	orders := slices.Repeat([]jobs.Order{o}, n)
+func (m *groupModel) add(n int, o jobs.TaskSpec) {
+	orders := slices.Repeat([]jobs.TaskSpec{o}, n)
 	for i := range orders {
 		binary.BigEndian.PutUint64(orders[i].ID[:], m.rng.Uint64())
 	}
@@ -63,15 +63,15 @@ func (m *groupModel) add(n int, o jobs.Order) {
 }
 
 // member returns a job of an ordered group.
-func member(key, label string) jobs.Order {
-	return jobs.Order{
+func member(key, label string) jobs.TaskSpec {
+	return jobs.TaskSpec{
 		Owner: "alice", Name: "in-1", Retries: 1, Action: jobs.Action{Kind: "mail"},
 		Tags: jobs.Tags{Run: "logs~1", Label: label}, Group: jobs.Group{Key: key},
 	}
 }
 
 // holdBehindNewerJob adds n jobs whose delay ends while a later job of their group is running.
-func (m *groupModel) holdBehindNewerJob(o jobs.Order, n int) {
+func (m *groupModel) holdBehindNewerJob(o jobs.TaskSpec, n int) {
 	delayed := o
 	delayed.RunAt = m.now.Add(time.Second)
 	m.add(n, delayed)
@@ -86,26 +86,26 @@ func (m *groupModel) holdBehindNewerJob(o jobs.Order, n int) {
 // groupShapes fill a group with n held jobs, and with the jobs that hold them.
 var groupShapes = []struct {
 	name string
-	fill func(m *groupModel, o jobs.Order, n int)
+	fill func(m *groupModel, o jobs.TaskSpec, n int)
 }{
-	{"behind a ready job", func(m *groupModel, o jobs.Order, n int) { m.add(1+n, o) }},
-	{"behind a leased job", func(m *groupModel, o jobs.Order, n int) {
+	{"behind a ready job", func(m *groupModel, o jobs.TaskSpec, n int) { m.add(1+n, o) }},
+	{"behind a leased job", func(m *groupModel, o jobs.TaskSpec, n int) {
 		m.add(1+n, o)
 		m.lease()
 	}},
-	{"behind a snoozed job", func(m *groupModel, o jobs.Order, n int) {
+	{"behind a snoozed job", func(m *groupModel, o jobs.TaskSpec, n int) {
 		m.add(1+n, o)
 		for _, l := range m.lease() {
 			jobstest.Must(m.tasks.Dispatcher.Report(m.t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Back: true, RetryAfter: time.Hour}}))
 		}
 	}},
 	{"behind a newer leased job", (*groupModel).holdBehindNewerJob},
-	{"behind newer parallel jobs", func(m *groupModel, o jobs.Order, n int) {
+	{"behind newer parallel jobs", func(m *groupModel, o jobs.TaskSpec, n int) {
 		m.add(n, o)
 		o.Group.Mode = jobs.Parallel
 		m.add(3, o)
 	}},
-	{"behind a job from a peer with a fast clock", func(m *groupModel, o jobs.Order, n int) {
+	{"behind a job from a peer with a fast clock", func(m *groupModel, o jobs.TaskSpec, n int) {
 		m.add(n, o)
 		o.Group.Place = 1 // first in the group, but with the latest creation time
 		m.add(1, o)

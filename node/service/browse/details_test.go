@@ -13,11 +13,11 @@ import (
 // submitToGroup adds a gzip job to an owner's group "acct-7".
 func (f *fixture) submitToGroup(owner string, mode jobs.GroupMode, runAt time.Time) jobs.ID {
 	f.submitted++
-	order := jobs.Order{
+	order := jobs.TaskSpec{
 		ID: jobs.ID{0, byte(f.submitted)}, Owner: owner, Retries: 1, RunAt: runAt,
 		Group: jobs.Group{Key: "acct-7", Mode: mode}, Action: jobs.Action{Kind: "gzip"},
 	}
-	out := jobstest.Must(f.tasks.Dispatcher.Submit(rights.WithOwner(f.t.Context(), owner), []jobs.Order{order}, jobs.AckDefault))[0]
+	out := jobstest.Must(f.tasks.Dispatcher.Submit(rights.WithOwner(f.t.Context(), owner), []jobs.TaskSpec{order}, jobs.AckDefault))[0]
 	return jobstest.Must(out.Job.ID, out.Err)
 }
 

@@ -17,8 +17,8 @@ import (
 
 // finish submits a job for each of failures, and ends its first attempt with that error. An empty error means success.
 // The jobs are otherwise like o.
-func (f *fixture) finish(o jobs.Order, worker string, failures ...string) {
-	var orders []jobs.Order
+func (f *fixture) finish(o jobs.TaskSpec, worker string, failures ...string) {
+	var orders []jobs.TaskSpec
 	for range failures {
 		f.submitted++
 		o.ID = jobs.ID{byte(f.submitted >> 8), byte(f.submitted)}
@@ -49,7 +49,7 @@ func numbered(prefix string, n int) (all []string) {
 	return all
 }
 
-func ofKind(kind string) jobs.Order { return jobs.Order{Action: jobs.Action{Kind: kind}} }
+func ofKind(kind string) jobs.TaskSpec { return jobs.TaskSpec{Action: jobs.Action{Kind: kind}} }
 
 func BenchmarkFailures(b *testing.B) {
 	f := newFixture(b)
@@ -101,7 +101,7 @@ func TestFailures_sinceSelectsCountsAndExamples(t *testing.T) {
 	const before, after = `{"error":{"message":"card expired"}}`, `{"error":{"message":"invalid API key"}}`
 	fail := func(failures ...string) {
 		for retries := range 2 {
-			m.finish(jobs.Order{Action: jobs.Action{Kind: "charge"}, Retries: retries}, "w", failures...)
+			m.finish(jobs.TaskSpec{Action: jobs.Action{Kind: "charge"}, Retries: retries}, "w", failures...)
 		}
 		m.submitted++
 		hashJob := jobs.Job{ID: jobs.ID{9, byte(m.submitted)}, V1: jobs.Value{1}, Iterations: 9}

@@ -21,7 +21,7 @@ func TestJobsWithIDSuffix_listsOnlyTheCallersJobsNewestFirst(t *testing.T) {
 		idOf := func(first byte) jobs.ID { return jobs.ID(slices.Concat([]byte{first}, make([]byte, 11), suffix)) }
 		submit := func(owner string, id jobs.ID) {
 			f.now = f.now.Add(time.Second)
-			jobstest.Must(f.tasks.Dispatcher.Submit(rights.WithOwner(t.Context(), owner), []jobs.Order{{ID: id, Owner: owner, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
+			jobstest.Must(f.tasks.Dispatcher.Submit(rights.WithOwner(t.Context(), owner), []jobs.TaskSpec{{ID: id, Owner: owner, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
 		}
 		submit("alice", idOf(2))
 		submit("alice", idOf(1))
@@ -56,7 +56,7 @@ func TestListJobs_idSuffixStandsAloneAndLeavesSearchUnchanged(t *testing.T) {
 		m := newFilterModel(t, nil)
 		for first := range byte(2) {
 			id := jobs.ID{first, 12: 0xab, 0xcd, 0xef, 1}
-			jobstest.Must(m.tasks.Dispatcher.Submit(m.alice, []jobs.Order{{ID: id, Owner: "alice", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
+			jobstest.Must(m.tasks.Dispatcher.Submit(m.alice, []jobs.TaskSpec{{ID: id, Owner: "alice", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
 		}
 		const refused = -1
 		for query, want := range map[string]int{

@@ -23,7 +23,7 @@ func TestKinds_eachCallerSeesItsOwnDelayedAndUnservedJobs(t *testing.T) {
 	const many = store.MaxReadyCount + 5
 	f.submit(many, 0)
 	gzip := jobs.Action{Kind: "gzip"}
-	jobstest.Must(f.tasks.Dispatcher.Submit(f.bob, []jobs.Order{
+	jobstest.Must(f.tasks.Dispatcher.Submit(f.bob, []jobs.TaskSpec{
 		{ID: jobs.ID{255, 1}, Owner: "bob", Action: gzip},
 		{ID: jobs.ID{255, 2}, Owner: "bob", Action: gzip},
 		{ID: jobs.ID{255, 3}, Owner: "bob", Action: gzip, RunAt: f.now.Add(time.Hour)},

@@ -82,11 +82,11 @@ func (f *fixture) complete(n int) {
 	const slots = 2000
 	output := jobstest.Must(f.tasks.Blobs.Receive(f.alice, strings.NewReader("")))
 	for ; n > 0; n -= slots {
-		orders := make([]jobs.Order, min(n, slots))
+		orders := make([]jobs.TaskSpec, min(n, slots))
 		for i := range orders {
 			f.submitted++
 			name := fmt.Sprintf("in/%d.log", f.submitted)
-			orders[i] = jobs.Order{ID: jobs.KeyID("", "", name), Owner: "alice", Name: name, Tags: jobs.Tags{Run: "logs~1"}, Action: jobs.Action{Kind: "gzip"}, Worker: "w", TTL: time.Minute}
+			orders[i] = jobs.TaskSpec{ID: jobs.KeyID("", "", name), Owner: "alice", Name: name, Tags: jobs.Tags{Run: "logs~1"}, Action: jobs.Action{Kind: "gzip"}, Worker: "w", TTL: time.Minute}
 		}
 		var reports []jobs.TaskReport
 		for i, o := range jobstest.Must(f.tasks.Dispatcher.Submit(f.alice, orders, jobs.AckDefault)) {

@@ -20,45 +20,45 @@ type QuarantineList interface {
 type Workers struct {
 	QuarantineList
 
-	mu     sync.Mutex               // guards orders
-	orders map[string]workerCommand // by worker name
+	mu           sync.Mutex               // guards instructions
+	instructions map[string]workerCommand // by worker name
 }
 
 // workerCommand is a command from the autoscaler, sent in the response to the worker's next request.
 type workerCommand struct {
-	jobs.Orders
+	jobs.Instructions
 	isSent bool // the drain order has been sent in a response, though the worker may not have received it
 }
 
-// SetOrders replaces all orders, and returns how many workers have begun to drain.
-func (ws *Workers) SetOrders(byName map[string]jobs.Orders) (newDrains int) {
+// SetInstructions replaces all instructions, and returns how many workers have begun to drain.
+func (ws *Workers) SetInstructions(byName map[string]jobs.Instructions) (newDrains int) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	orders := make(map[string]workerCommand, len(byName))
+	instructions := make(map[string]workerCommand, len(byName))
 	for name, o := range byName {
-		old := ws.orders[name]
-		orders[name] = workerCommand{o, o.Drain && old.isSent}
+		old := ws.instructions[name]
+		instructions[name] = workerCommand{o, o.Drain && old.isSent}
 		if o.Drain && !old.Drain {
 			newDrains++
 		}
 	}
-	ws.orders = orders
+	ws.instructions = instructions
 	return newDrains
 }
 
-// TakeOrders returns the orders for a worker and marks them as sent.
-func (ws *Workers) TakeOrders(w jobs.Worker) jobs.Orders {
+// TakeInstructions returns the instructions for a worker and marks them as sent.
+func (ws *Workers) TakeInstructions(w jobs.Worker) jobs.Instructions {
 	reason := ws.QuarantineReason(w)
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	var o workerCommand
 	if w.Instance != "" {
-		if o = ws.orders[w.Name]; o.Drain {
-			ws.orders[w.Name] = workerCommand{o.Orders, true}
+		if o = ws.instructions[w.Name]; o.Drain {
+			ws.instructions[w.Name] = workerCommand{o.Instructions, true}
 		}
 	}
 	o.Quarantined = reason
-	return o.Orders
+	return o.Instructions
 }
 
 // Draining reports whether a worker is draining, and whether the drain order was sent.
@@ -68,12 +68,12 @@ func (ws *Workers) Draining(w jobs.Worker) (isDraining, isSent bool) {
 	}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	o := ws.orders[w.Name]
+	o := ws.instructions[w.Name]
 	return o.Drain, o.isSent
 }
 
 // remote returns a jobs.Worker that stands for the named worker outside the nodes. Its Instance field, normally a random
-// ID of the worker's process, is "" only for a worker inside a node's process. Orders and quarantines only check whether
+// ID of the worker's process, is "" only for a worker inside a node's process. Instructions and quarantines only check whether
 // the field is empty, so any other value will do.
 func remote(name string) jobs.Worker { return jobs.Worker{Name: name, Instance: "any"} }
 

@@ -16,7 +16,7 @@ import (
 )
 
 // oneJob is a backlog of one long chain.
-type oneJob struct{ orders ec2.Orders }
+type oneJob struct{ orders ec2.Instructions }
 
 func (b *oneJob) Demand(context.Context) (ec2.Demand, error) {
 	d := ec2.Demand{Open: &jobs.Sizes{}, Queued: 1}
@@ -24,7 +24,7 @@ func (b *oneJob) Demand(context.Context) (ec2.Demand, error) {
 	return d, nil
 }
 
-func (b *oneJob) Order(_ context.Context, o ec2.Orders) error { b.orders = o; return nil }
+func (b *oneJob) Instruct(_ context.Context, o ec2.Instructions) error { b.orders = o; return nil }
 
 // brokenHandler is a backlog of one job for a handler program.
 type brokenHandler struct{ oneJob }

@@ -66,7 +66,7 @@ func TestQuarantine_survivesARestart(t *testing.T) {
 	if err := a.OrderQuarantine(t.Context(), api.QuarantineLift, "nobody", "ops", ""); jobs.CodeOf(err) != jobs.CodeNotFound {
 		t.Errorf("lifting a quarantine that does not exist: %v", err)
 	}
-	if got := a.Orders(jobs.Worker{Name: "liar", Instance: "1"}).Quarantined; got == "" {
+	if got := a.Instructions(jobs.Worker{Name: "liar", Instance: "1"}).Quarantined; got == "" {
 		t.Error("the worker gets no reason")
 	}
 	if err := a.OrderQuarantine(t.Context(), api.QuarantineLift, "liar", "ops", "new memory"); err != nil {

@@ -43,7 +43,7 @@
 //	leaser_rollback.go      discards the progress of a faulty worker, or of an unknown one after a quarantine
 //	leaser_fetch.go         moves waiting jobs to the node at which a worker asks; leaser_fetcher.go runs the calls
 //	leaser_rebalance.go     the calls of the rebalancer
-//	leaser_backlog.go       reports the demand to the fleet's scheduler, and passes its orders to workers
+//	leaser_backlog.go       reports the demand to the fleet's scheduler, and passes its instructions to workers
 //	leaser_views.go         shows the leases and workers to other parts and to the peer
 //	leaser_load.go          reports this node's load to the peer
 //	leaser_place.go         a job's position in the queue

@@ -14,7 +14,7 @@ import (
 const (
 	// workerTimeout is how long a worker counts as connected after the last request.
 	workerTimeout = 15 * time.Second
-	// drainedTimeout replaces workerTimeout after an order to drain, upon which a worker exits.
+	// drainedTimeout replaces workerTimeout after an instruction to drain, upon which a worker exits.
 	drainedTimeout = 2 * time.Second
 	// leaseTTL is how long a remote worker's lease lasts without renewal, which is a few heartbeats. Leases of a
 	// worker in this process do not expire.

@@ -12,7 +12,7 @@ import (
 )
 
 // This file connects the leaser to the fleet's scheduler. The scheduler reads the backlog of hash jobs, and its
-// commands (orders) reach the workers in the queue's responses.
+// instructions reach the workers in the queue's responses.
 
 // maxInstanceName bounds the names of workers that may belong to the fleet: the nodes exchange the
 // names in heartbeats.
@@ -79,27 +79,27 @@ func (l *leaser) Demand(context.Context) (ec2.Demand, error) {
 	return d, nil
 }
 
-// Order replaces the orders for workers. Long-polling workers get the orders at once. See
+// Instruct replaces the instructions for workers. Long-polling workers get them at once. See
 // ec2.Backlog.
-func (l *leaser) Order(_ context.Context, o ec2.Orders) error {
-	orders := make(map[string]jobs.Orders, len(o.Drain)+len(o.Idle))
+func (l *leaser) Instruct(_ context.Context, o ec2.Instructions) error {
+	instructions := make(map[string]jobs.Instructions, len(o.Drain)+len(o.Idle))
 	for name, ttl := range o.Idle {
 		if ttl <= 0 {
 			ttl = jobs.IdleForEver
 		}
-		orders[name] = jobs.Orders{Idle: ttl}
+		instructions[name] = jobs.Instructions{Idle: ttl}
 	}
 	for _, name := range o.Drain {
-		orders[name] = jobs.Orders{Drain: true}
+		instructions[name] = jobs.Instructions{Drain: true}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.wakeWorkers(l.roster.SetOrders(orders))
+	l.wakeWorkers(l.roster.SetInstructions(instructions))
 	return nil
 }
 
 // handleDraining reports whether a worker is draining. Until the drain order has been sent, it returns at once so that
-// the response delivers the order. After that it waits for the end of the long poll, because a worker that ignores the
+// the response delivers the instruction. After that it waits for the end of the long poll, because a worker that ignores the
 // order would otherwise poll in a tight loop.
 func (l *leaser) handleDraining(ctx context.Context, w jobs.Worker, timeout <-chan time.Time) bool {
 	isDraining, isSent := l.roster.Draining(w)

@@ -86,24 +86,24 @@ func TestBacklog_a_draining_worker_gets_no_lease(t *testing.T) {
 	jobstest.Enqueue(t, a.Queue, 4, 0)
 	one, two := fleetWorker("i-1", "x"), fleetWorker("i-2", "y")
 	l, _ := jobstest.LeaseTo(t, a.Queue, one)
-	order := func(o ec2.Orders) {
+	order := func(o ec2.Instructions) {
 		t.Helper()
-		if err := a.Order(t.Context(), o); err != nil {
+		if err := a.Instruct(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
 	}
-	order(ec2.Orders{Drain: []string{"i-1"}, Idle: map[string]time.Duration{"i-2": 15 * time.Second, "i-3": 0}})
+	order(ec2.Instructions{Drain: []string{"i-1"}, Idle: map[string]time.Duration{"i-2": 15 * time.Second, "i-3": 0}})
 	if _, ok := jobstest.LeaseTo(t, a.Queue, one); ok {
 		t.Error("a worker that is to drain got a lease")
 	}
 	if _, ok := jobstest.LeaseTo(t, a.Queue, two); !ok {
 		t.Error("another worker got none")
 	}
-	for w, want := range map[jobs.Worker]jobs.Orders{
+	for w, want := range map[jobs.Worker]jobs.Instructions{
 		one: {Drain: true}, two: {Idle: 15 * time.Second}, fleetWorker("i-3", "z"): {Idle: jobs.IdleForEver}, fleetWorker("i-4", "z"): {}, {Name: "i-1"}: {},
 	} {
-		if got := a.Orders(w); got != want {
-			t.Errorf("Orders(%s) = %+v, want %+v", w.Key(), got, want)
+		if got := a.Instructions(w); got != want {
+			t.Errorf("Instructions(%s) = %+v, want %+v", w.Key(), got, want)
 		}
 	}
 	if v := jobstest.Says(t, a.Queue, one, l, jobs.ReportHandBack, 500, jobs.Value{5}); v != jobs.Kept {
@@ -118,10 +118,10 @@ func TestBacklog_a_draining_worker_gets_no_lease(t *testing.T) {
 	if !found {
 		t.Error("nobody went on where the drained worker was")
 	}
-	order(ec2.Orders{}) // replaces the last orders
+	order(ec2.Instructions{}) // replaces the last orders
 	jobstest.Enqueue(t, a.Queue, 1, 0)
-	if _, ok := jobstest.LeaseTo(t, a.Queue, one); !ok || a.Orders(two) != (jobs.Orders{}) {
-		t.Errorf("after other orders: a lease %t, orders %+v, want one and none", ok, a.Orders(two))
+	if _, ok := jobstest.LeaseTo(t, a.Queue, one); !ok || a.Instructions(two) != (jobs.Instructions{}) {
+		t.Errorf("after other orders: a lease %t, orders %+v, want one and none", ok, a.Instructions(two))
 	}
 }
 
@@ -141,7 +141,7 @@ func TestBacklog_a_waiting_worker_drains_at_once(t *testing.T) {
 		took := make(chan time.Duration, 1)
 		go func() { took <- lease(30 * time.Second) }()
 		synctest.Wait()
-		if err := a.Order(t.Context(), ec2.Orders{Drain: []string{"i-1"}}); err != nil {
+		if err := a.Instruct(t.Context(), ec2.Instructions{Drain: []string{"i-1"}}); err != nil {
 			t.Fatal(err)
 		}
 		if d := <-took; d != 0 {
@@ -150,10 +150,10 @@ func TestBacklog_a_waiting_worker_drains_at_once(t *testing.T) {
 		if d := lease(30 * time.Second); d != 0 { // the answer may have been lost before the orders were in it
 			t.Errorf("it waited %v before it got the order", d)
 		}
-		if o := a.Orders(w); !o.Drain {
+		if o := a.Instructions(w); !o.Drain {
 			t.Fatal("it did not get the order")
 		}
-		if err := a.Order(t.Context(), ec2.Orders{Drain: []string{"i-1"}}); err != nil { // the next decision repeats the order
+		if err := a.Instruct(t.Context(), ec2.Instructions{Drain: []string{"i-1"}}); err != nil { // the next decision repeats the order
 			t.Fatal(err)
 		}
 		if d := lease(200 * time.Millisecond); d < 200*time.Millisecond {
@@ -165,13 +165,13 @@ func TestBacklog_a_waiting_worker_drains_at_once(t *testing.T) {
 func TestStep_forgetsADrainedWorkerEarly(t *testing.T) {
 	now := time.Now()
 	q := openQueue(t, t.TempDir(), func(_ *store.Options, cfg *Config) { cfg.Now = func() time.Time { return now } })
-	if err := q.Order(t.Context(), ec2.Orders{Drain: []string{"i-1", "i-2"}}); err != nil {
+	if err := q.Instruct(t.Context(), ec2.Instructions{Drain: []string{"i-1", "i-2"}}); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"i-1", "i-2", "i-3"} {
 		q.recordWorker(now, fleetWorker(name, "x"))
 	}
-	q.Orders(fleetWorker("i-1", "x")) // only this worker receives its order
+	q.Instructions(fleetWorker("i-1", "x")) // only this worker receives its order
 	now = now.Add(drainedTimeout + time.Second)
 	if err := q.step(t.Context(), now); err != nil {
 		t.Fatal(err)

@@ -36,7 +36,7 @@ type Queue struct {
 	// These are shared among the parts, or with node/service/programjobs. Each synchronizes itself.
 	cache    *cache
 	meter    meter
-	roster   *commit.Workers // the scheduler's orders for workers, and their quarantines
+	roster   *commit.Workers // the scheduler's instructions for workers, and their quarantines
 	verifier *verify.Verifier
 
 	advertise     string // API address as host:port; empty or without a host if unknown
@@ -160,8 +160,8 @@ func (q *Queue) Write(ctx context.Context, ids []jobs.ID, ack jobs.Ack, write fu
 	return q.commit.Write(ctx, ids, ack, write)
 }
 
-// Orders returns the orders to send in the response to a worker. See server.Leaser.
-func (q *Queue) Orders(w jobs.Worker) jobs.Orders { return q.roster.TakeOrders(w) }
+// Instructions returns the instructions to send in the response to a worker. See server.Leaser.
+func (q *Queue) Instructions(w jobs.Worker) jobs.Instructions { return q.roster.TakeInstructions(w) }
 
 // Barred reports whether a remote worker is draining or quarantined.
 func (q *Queue) Barred(name string) bool { return q.roster.IsBarred(name) }

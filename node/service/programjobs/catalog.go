@@ -49,33 +49,33 @@ func (c *Catalog) LimitSettings(ctx context.Context) ([]jobs.KindLimit, error) {
 }
 
 // Allows returns an error if a new job has a reserved kind, or conflicts with the registered programs. See server.Registry.
-func (c *Catalog) Allows(ctx context.Context, o *jobs.Order) error {
-	if o.Action.Kind == jobs.ChainKind {
+func (c *Catalog) Allows(ctx context.Context, spec *jobs.TaskSpec) error {
+	if spec.Action.Kind == jobs.ChainKind {
 		return jobs.Invalid("body", "kind", "value_error.const", "%s stands for hash jobs in filters and pauses; choose another kind", jobs.ChainKind)
 	}
-	return c.allowsStored(ctx, o)
+	return c.allowsStored(ctx, spec)
 }
 
 // allowsStored is Allows for the job of a stored schedule, which may have the kind jobs.ChainKind up to 0.17.0.
-func (c *Catalog) allowsStored(ctx context.Context, o *jobs.Order) error {
-	if jobs.Reserved(o.Action.Kind) {
-		return jobs.Errorf(jobs.CodeForbidden, "the kind %s is reserved: choose another", o.Action.Kind)
+func (c *Catalog) allowsStored(ctx context.Context, spec *jobs.TaskSpec) error {
+	if jobs.Reserved(spec.Action.Kind) {
+		return jobs.Errorf(jobs.CodeForbidden, "the kind %s is reserved: choose another", spec.Action.Kind)
 	}
 	all, err := c.Programs(ctx)
-	if err != nil || o.Needs.Arch == jobs.NoArch { // only its submitter executes the job
+	if err != nil || spec.Needs.Arch == jobs.NoArch { // only its submitter executes the job
 		return err
 	}
-	p := all.Find(o.Action.Kind)
+	p := all.Find(spec.Action.Kind)
 	if p == nil {
-		if newest := all.Find(unversioned(o.Action.Kind)); newest != nil {
-			return jobs.Invalid("body", "kind", "value_error.const", "%s is not registered; the newest version is %s", o.Action.Kind, newest.Kind())
+		if newest := all.Find(unversioned(spec.Action.Kind)); newest != nil {
+			return jobs.Invalid("body", "kind", "value_error.const", "%s is not registered; the newest version is %s", spec.Action.Kind, newest.Kind())
 		}
 		return nil
 	}
-	if a, b := o.Needs.Arch, p.Needs.Arch; a != "" && b != "" && a != b {
+	if a, b := spec.Needs.Arch, p.Needs.Arch; a != "" && b != "" && a != b {
 		return jobs.Invalid("body", "arch", "value_error.const", "%s is a program for %s, not for %s", p.Kind(), b, a)
 	}
-	_, action, err := o.Job()
+	_, action, err := spec.Job()
 	if err == nil {
 		_, err = resolveAction(p, action)
 	}

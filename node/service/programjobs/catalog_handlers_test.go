@@ -28,9 +28,9 @@ func (f *fixture) replicate(id byte, name, version, client string, serves ...str
 	f.t.Helper()
 	p := registry.Program{ID: jobs.ID{0xff, id}, Name: name, Version: version, Command: []string{"cat"}, Serves: serves, As: client}
 	p.Needs.Timeout = time.Minute
-	o, err := p.Order(nil)
+	o, err := p.TaskSpec(nil)
 	jobstest.Check(f.t, err)
-	_, err = f.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault)
+	_, err = f.Submit(f.t.Context(), []jobs.TaskSpec{o}, jobs.AckDefault)
 	jobstest.Check(f.t, err)
 	f.pass(time.Second)
 }
@@ -65,7 +65,7 @@ func TestHandlers_pausesLimitsDrainsAndQuarantinesApply(t *testing.T) {
 	for id := range byte(3) {
 		f.submit(id+1, "web", "k")
 	}
-	jobstest.Check(t, f.queue.Order(ctx, ec2.Orders{Drain: []string{"i-drains"}}))
+	jobstest.Check(t, f.queue.Instruct(ctx, ec2.Instructions{Drain: []string{"i-drains"}}))
 	jobstest.Check(t, f.OrderQuarantine(ctx, "add", "i-bad", "ops", ""))
 	f.want("leases of a draining worker", len(f.leaseServed("web", "i-drains", 0)), 0)
 	f.want("leases of a quarantined worker", len(f.leaseServed("web", "i-bad", 0)), 0)

@@ -21,7 +21,7 @@ import (
 // upcomingSlotCount is the number of upcoming slots (scheduled times) in a schedule's status.
 const upcomingSlotCount = 3
 
-// Cron stores schedules and submits their jobs. It implements server.Scheduler, and is safe for concurrent use.
+// Cron stores schedules and submits their jobs. It implements server.Cron, and is safe for concurrent use.
 type Cron struct {
 	catalog  *Catalog
 	blobs    *Blobs
@@ -255,16 +255,16 @@ func (c *Cron) Run(ctx context.Context, owner, name, key string) (jobs.Outcome, 
 		return jobs.Outcome{}, err
 	}
 
-	o := e.ManualJob(id)
-	err = c.prepareJob(ctx, &o, e.Input)
-	if o.Input != nil {
-		defer o.Input.Release()
+	spec := e.ManualJob(id)
+	err = c.prepareJob(ctx, &spec, e.Input)
+	if spec.Input != nil {
+		defer spec.Input.Release()
 	}
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
 
-	out, err := c.submit(ctx, []jobs.Order{o}, jobs.AckDefault)
+	out, err := c.submit(ctx, []jobs.TaskSpec{spec}, jobs.AckDefault)
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
@@ -335,12 +335,12 @@ func (c *Cron) check(ctx context.Context, s *cron.Schedule) error {
 		return err
 	}
 
-	o := s.Job(c.cluster, calendar.Next(c.now()))
-	if err := o.Check(); err != nil {
+	spec := s.Job(c.cluster, calendar.Next(c.now()))
+	if err := spec.Check(); err != nil {
 		return err
 	}
 
-	err = c.catalog.Allows(ctx, &o)
+	err = c.catalog.Allows(ctx, &spec)
 	if jobs.CodeOf(err) == jobs.CodeInvalid && c.pair.Behind() != nil {
 		return nil // the peer may have registered the program; each slot is checked again
 	}
@@ -395,7 +395,7 @@ func (c *Cron) addVersion(ctx context.Context, s, old *cron.Schedule) (_ jobs.Du
 }
 
 func (c *Cron) submitRow(ctx context.Context, s *cron.Schedule) (jobs.Durability, error) {
-	out, err := c.submit(ctx, []jobs.Order{s.Row()}, jobs.AckDefault)
+	out, err := c.submit(ctx, []jobs.TaskSpec{s.Row()}, jobs.AckDefault)
 	if err != nil {
 		return jobs.Durability{}, err
 	}

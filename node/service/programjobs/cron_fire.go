@@ -96,7 +96,7 @@ func laterTime(a, b time.Time) time.Time {
 type slotSubmission struct {
 	dueSlot
 	entry *cronEntry // the newest version, which shows the outcome
-	order jobs.Order
+	spec  jobs.TaskSpec
 
 	awaitsCopy bool // see errAwaitingCopy
 }
@@ -151,8 +151,8 @@ func (c *Cron) step(ctx context.Context) error {
 		e.isAwaitingCopy = false
 		e.dueAt = e.calendar.Next(horizon).At
 		if d, found := table.latestSlot(e, oldest, horizon); found {
-			f := slotSubmission{dueSlot: d, entry: e, order: d.version.Job(c.cluster, d.slot)}
-			mayLackJob := lacksHistory || c.replica.Parked(f.order.ID)
+			f := slotSubmission{dueSlot: d, entry: e, spec: d.version.Job(c.cluster, d.slot)}
+			mayLackJob := lacksHistory || c.replica.Parked(f.spec.ID)
 			f.awaitsCopy = mayLackJob && d.slot.At.Before(c.startedAt)
 			due = append(due, f)
 		}
@@ -196,24 +196,24 @@ func (t *cronTable) latestSlot(newest *cronEntry, oldest, now time.Time) (_ dueS
 // fire submits the slots that have no job yet, in one commit.
 func (c *Cron) fire(ctx context.Context, due []slotSubmission, now time.Time) {
 	var pending []slotSubmission
-	var batch []jobs.Order
+	var batch []jobs.TaskSpec
 	for _, f := range due {
-		_, exists, err := c.jobTable.Job(ctx, f.order.ID)
+		_, exists, err := c.jobTable.Job(ctx, f.spec.ID)
 		if err == nil && !exists {
 			if c.isBelowFloor(f.slot) { // checked after the lookup, because the floor rises before a job is deleted
 				continue
 			}
 			err = c.prepare(ctx, &f, now)
 		}
-		if f.order.Input != nil {
-			defer f.order.Input.Release()
+		if f.spec.Input != nil {
+			defer f.spec.Input.Release()
 		}
 		if err != nil || exists {
 			c.finish(ctx, f, now, err)
 			continue
 		}
 		pending = append(pending, f)
-		batch = append(batch, f.order)
+		batch = append(batch, f.spec)
 	}
 
 	if len(batch) == 0 {
@@ -251,18 +251,18 @@ func (c *Cron) prepare(ctx context.Context, f *slotSubmission, now time.Time) er
 	if f.awaitsCopy {
 		return errAwaitingCopy
 	}
-	return c.prepareJob(ctx, &f.order, f.version.Input)
+	return c.prepareJob(ctx, &f.spec, f.version.Input)
 }
 
 // prepareJob checks a schedule's job like a client's, and adds its input, which the caller must release.
-func (c *Cron) prepareJob(ctx context.Context, o *jobs.Order, input []byte) (err error) {
+func (c *Cron) prepareJob(ctx context.Context, spec *jobs.TaskSpec, input []byte) (err error) {
 	if len(input) > 0 {
-		o.Input, err = c.blobs.Receive(ctx, bytes.NewReader(input))
+		spec.Input, err = c.blobs.Receive(ctx, bytes.NewReader(input))
 		if err != nil {
 			return err
 		}
 	}
-	return c.catalog.allowsStored(ctx, o)
+	return c.catalog.allowsStored(ctx, spec)
 }
 
 // finish records the outcome of a submission. A failure is logged once, shown in the status, and retried.
@@ -327,7 +327,7 @@ func (c *Cron) backdate(ctx context.Context, table *cronTable, now time.Time) er
 		latest = laterTime(now, peerNow)
 	}
 
-	var rows []jobs.Order
+	var rows []jobs.TaskSpec
 	for _, e := range table.active {
 		if e.ChangedAt.Sub(latest) <= maxClockLead {
 			continue

@@ -45,8 +45,8 @@ func (c *Cron) addJobsByCalendar(ctx context.Context, s *cron.Status, calendar *
 		if !found {
 			return nil
 		}
-		o := s.Job(c.cluster, slot)
-		if err := c.addJob(ctx, s, o.ID, o.Name); err != nil || s.LastEnded != nil {
+		spec := s.Job(c.cluster, slot)
+		if err := c.addJob(ctx, s, spec.ID, spec.Name); err != nil || s.LastEnded != nil {
 			return err
 		}
 		end = slot.At.Add(-time.Second)

@@ -84,7 +84,7 @@ func TestCron_lastSlotSurvivesAnEditAndIgnoresSimilarNames(t *testing.T) {
 		jobstest.Check(t, err)
 	}
 	f.tick(time.Minute)
-	f.order(jobs.Order{ID: jobs.ID{1}, Owner: "web", Name: "cron s 2026-01-01T09:00+00:00 UTC", RunAt: f.clock().Add(time.Hour)})
+	f.order(jobs.TaskSpec{ID: jobs.ID{1}, Owner: "web", Name: "cron s 2026-01-01T09:00+00:00 UTC", RunAt: f.clock().Add(time.Hour)})
 	spec := hourly
 	spec.Cron, spec.Zone = "30 * * * *", "America/New_York"
 	f.setSchedule(spec)

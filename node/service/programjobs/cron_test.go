@@ -180,7 +180,7 @@ func TestCron_refusedSlotIsRetriedUntilTheFloorPassesIt(t *testing.T) {
 		f.limits.ClientJobs = 2
 		f.restartAfter(0)
 		f.setSchedule(hourly)
-		f.order(jobs.Order{ID: jobs.ID{1}, Owner: "web"})
+		f.order(jobs.TaskSpec{ID: jobs.ID{1}, Owner: "web"})
 		f.tick(time.Hour)
 		f.mustEnd(f.ask("w", time.Hour), "")
 		f.pass(10 * time.Minute)
@@ -373,7 +373,7 @@ func TestCron_refusedSlotOfAnEarlierVersionIsShownAndRetried(t *testing.T) {
 	f.limits.ClientJobs = 2
 	f.restartAfter(0)
 	f.setSchedule(hourlyWithLabel("a"))
-	f.order(jobs.Order{ID: jobs.ID{1}, Owner: "web"})
+	f.order(jobs.TaskSpec{ID: jobs.ID{1}, Owner: "web"})
 	f.pass(time.Hour)
 	for _, label := range []string{"b", "c"} {
 		f.setSchedule(hourlyWithLabel(label))
@@ -418,7 +418,7 @@ func TestCron_scheduleCountsAsAnOpenJob(t *testing.T) {
 		return code(err)
 	}
 	submit := func() jobs.Code {
-		_, err := f.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{1}, Owner: "web", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault)
+		_, err := f.Submit(t.Context(), []jobs.TaskSpec{{ID: jobs.ID{1}, Owner: "web", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault)
 		return code(err)
 	}
 	f.want("the first schedule", set("web", "s", ""), jobs.Code(""))

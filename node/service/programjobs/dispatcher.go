@@ -75,7 +75,7 @@ func newDispatcher(cfg *Config, catalog *Catalog, workers *Workers, peer *peerVi
 }
 
 // Submit applies the defaults of their kinds to the jobs, and makes them durable. See server.Tasks.
-func (d *Dispatcher) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error) {
+func (d *Dispatcher) Submit(ctx context.Context, batch []jobs.TaskSpec, ack jobs.Ack) ([]jobs.Outcome, error) {
 	settings, err := d.registry.LimitSettings(ctx)
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func (d *Dispatcher) Submit(ctx context.Context, batch []jobs.Order, ack jobs.Ac
 		}
 	}
 	out, err := d.commitWithSubmitterLeases(ctx, batch, func() ([]jobs.Outcome, error) {
-		return d.commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return d.commitOrders(ctx, batch) })
+		return d.commit.Write(ctx, ids, ack, func() ([]jobs.Outcome, error) { return d.commitSpecs(ctx, batch) })
 	})
 	for i := range out {
 		out[i].Defaults = jobs.DefaultsOf(settings, batch[i].Action.Kind)

@@ -11,8 +11,8 @@ import (
 // It is a round whose only job is the new one, so the usual rules choose the worker. It happens only in a queue that
 // has no ready job, and only if the peer need not be asked.
 
-// commitOrders stores a batch, with a hand-off if possible.
-func (d *Dispatcher) commitOrders(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error) {
+// commitSpecs stores a batch, with a hand-off if possible.
+func (d *Dispatcher) commitSpecs(ctx context.Context, batch []jobs.TaskSpec) ([]jobs.Outcome, error) {
 	r := d.beginHandOff(batch)
 	if r == nil {
 		return d.taskTable.Submit(ctx, batch)
@@ -36,21 +36,21 @@ func (d *Dispatcher) commitOrders(ctx context.Context, batch []jobs.Order) ([]jo
 }
 
 // beginHandOff returns a round that has granted the batch's only job, or nil. The caller must end the round.
-func (d *Dispatcher) beginHandOff(batch []jobs.Order) *round {
+func (d *Dispatcher) beginHandOff(batch []jobs.TaskSpec) *round {
 	if len(batch) != 1 {
 		return nil
 	}
-	o := &batch[0]
-	isPlain := o.Worker == "" && o.TTL == 0 && o.Group.Key == "" && o.RunAt.IsZero()
-	if !isPlain || d.taskTable.IsFair(o.Action.Kind) || !d.decidesClaims() {
+	spec := &batch[0]
+	isPlain := spec.Worker == "" && spec.TTL == 0 && spec.Group.Key == "" && spec.RunAt.IsZero()
+	if !isPlain || d.taskTable.IsFair(spec.Action.Kind) || !d.decidesClaims() {
 		return nil
 	}
-	q := d.queues.beginIdleRound(o.Action.Kind, o.Owner)
+	q := d.queues.beginIdleRound(spec.Action.Kind, spec.Owner)
 	if q == nil {
 		return nil
 	}
-	r := d.newRound(q, d.taskTable.NewSearchFor(o))
-	r.newKind = o.Action.Kind
+	r := d.newRound(q, d.taskTable.NewSearchFor(spec))
+	r.newKind = spec.Action.Kind
 	// The submitter's rights and cancellation do not concern the waiters.
 	r.match(context.Background(), nil, true)
 	r.isEmpty = true // if the job is stored without a lease, its commit notifies the queue

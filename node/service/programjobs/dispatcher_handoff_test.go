@@ -47,26 +47,26 @@ func TestHandOff_waitingWorkerGetsWhatALaterRequestWould(t *testing.T) {
 	}
 	const none, handOff, round = 0, 1, 2 // the commits up to the lease
 	for name, c := range map[string]struct {
-		order  jobs.Order
+		order  jobs.TaskSpec
 		query  jobs.LeaseQuery
 		client string
 		before func(*fixture)
 		want   int64
 	}{
 		"plain":                {want: handOff},
-		"options":              {order: jobs.Order{Name: "n", Priority: 3, Retries: 2, Tags: jobs.Tags{Label: "l"}, Action: jobs.Action{Program: "p"}}, want: handOff},
-		"an enforced timeout":  {order: jobs.Order{Needs: jobs.Needs{Timeout: time.Minute}}, query: jobs.LeaseQuery{EnforceTimeout: true}, want: handOff},
+		"options":              {order: jobs.TaskSpec{Name: "n", Priority: 3, Retries: 2, Tags: jobs.Tags{Label: "l"}, Action: jobs.Action{Program: "p"}}, want: handOff},
+		"an enforced timeout":  {order: jobs.TaskSpec{Needs: jobs.Needs{Timeout: time.Minute}}, query: jobs.LeaseQuery{EnforceTimeout: true}, want: handOff},
 		"a list of kinds":      {query: jobs.LeaseQuery{Kinds: []string{"j", "k"}}, want: handOff},
 		"other kinds":          {query: jobs.LeaseQuery{Kinds: []string{"i", "j"}}},
-		"the client's own job": {order: jobs.Order{Owner: "ann"}, client: "ann", want: handOff},
-		"any client's job":     {order: jobs.Order{Owner: "ann"}, want: handOff},
-		"another client's job": {order: jobs.Order{Owner: "ann"}, client: "bob"},
+		"the client's own job": {order: jobs.TaskSpec{Owner: "ann"}, client: "ann", want: handOff},
+		"any client's job":     {order: jobs.TaskSpec{Owner: "ann"}, want: handOff},
+		"another client's job": {order: jobs.TaskSpec{Owner: "ann"}, client: "bob"},
 		"an operator's job":    {client: "bob"},
-		"too few cores":        {order: jobs.Order{Needs: jobs.Needs{Cores: 2}}, query: jobs.LeaseQuery{Has: jobs.Needs{Cores: 1}}},
-		"too little memory":    {order: jobs.Order{Needs: jobs.Needs{Memory: 1 << 30}}, query: jobs.LeaseQuery{Has: jobs.Needs{Memory: 1<<30 - 1}}},
-		"local only":           {order: jobs.Order{Needs: jobs.Needs{Arch: jobs.NoArch}}},
-		"the submitter's":      {order: jobs.Order{Worker: "run", TTL: time.Hour}},
-		"a group":              {order: jobs.Order{Group: jobs.Group{Key: "g"}}, want: round},
+		"too few cores":        {order: jobs.TaskSpec{Needs: jobs.Needs{Cores: 2}}, query: jobs.LeaseQuery{Has: jobs.Needs{Cores: 1}}},
+		"too little memory":    {order: jobs.TaskSpec{Needs: jobs.Needs{Memory: 1 << 30}}, query: jobs.LeaseQuery{Has: jobs.Needs{Memory: 1<<30 - 1}}},
+		"local only":           {order: jobs.TaskSpec{Needs: jobs.Needs{Arch: jobs.NoArch}}},
+		"the submitter's":      {order: jobs.TaskSpec{Worker: "run", TTL: time.Hour}},
+		"a group":              {order: jobs.TaskSpec{Group: jobs.Group{Key: "g"}}, want: round},
 		"below a limit":        {before: limit(jobs.KindLimit{Kind: "k", Concurrency: 2}), want: round},
 		"at a limit":           {before: limit(jobs.KindLimit{Kind: "k", Concurrency: 1})},
 		"a fair kind":          {before: limit(jobs.KindLimit{Kind: "k", Fair: true}), want: round},
@@ -128,9 +128,9 @@ func TestHandOff_workerKeepsWaitingIfTheCommitFails(t *testing.T) {
 		_, err = db.ExecContext(t.Context(), "CREATE TRIGGER refuse BEFORE INSERT ON tasks WHEN new.name = 'bad' BEGIN SELECT raise(ABORT, 'refused'); END")
 		jobstest.Check(t, err)
 		l := f.leaseAround(t.Context(), jobs.LeaseQuery{Kind: "k"}, func() {
-			_, err := f.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{1}, Name: "bad", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault)
+			_, err := f.Submit(t.Context(), []jobs.TaskSpec{{ID: jobs.ID{1}, Name: "bad", Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault)
 			f.want("the commit failed", err != nil, true)
-			f.order(jobs.Order{ID: jobs.ID{1}, Name: "good"})
+			f.order(jobs.TaskSpec{ID: jobs.ID{1}, Name: "good"})
 		})
 		if l == nil || l.Task.Name != "good" {
 			t.Errorf("the worker got %+v, want the second submission", l)
@@ -153,11 +153,11 @@ func TestHandOff_overtakesNoJobThatIsBeingCommitted(t *testing.T) {
 				calls.Go(func() { _ = f.store.Run(ctx) })
 				l := f.leaseAround(ctx, jobs.LeaseQuery{Kind: "k"}, func() {
 					for i, kind := range kinds { // the store's Submit hands nothing off
-						order := jobs.Order{ID: jobs.ID{9, byte(i)}, Name: "earlier", Action: jobs.Action{Kind: kind}}
-						calls.Go(func() { _, _ = f.store.TaskTable.Submit(ctx, []jobs.Order{order}) })
+						order := jobs.TaskSpec{ID: jobs.ID{9, byte(i)}, Name: "earlier", Action: jobs.Action{Kind: kind}}
+						calls.Go(func() { _, _ = f.store.TaskTable.Submit(ctx, []jobs.TaskSpec{order}) })
 						synctest.Wait()
 					}
-					calls.Go(func() { f.order(jobs.Order{ID: jobs.ID{1}, Name: "later"}) })
+					calls.Go(func() { f.order(jobs.TaskSpec{ID: jobs.ID{1}, Name: "later"}) })
 					synctest.Wait()
 					close(resume)
 				})

@@ -158,17 +158,17 @@ func (d *Dispatcher) LeaseJob(ctx context.Context, id jobs.ID, worker string, tt
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
-	submitterOrders := []jobs.Order{{ID: id, Action: jobs.Action{Kind: v.Kind}, Worker: worker, TTL: clampTTL(ttl)}}
+	submitterSpecs := []jobs.TaskSpec{{ID: id, Action: jobs.Action{Kind: v.Kind}, Worker: worker, TTL: clampTTL(ttl)}}
 	if d.workers.mustDeferToOtherWorker(ctx, worker, &v) {
-		submitterOrders[0].TTL = 0
+		submitterSpecs[0].TTL = 0
 	}
-	out, err := d.commitWithSubmitterLeases(ctx, submitterOrders, func() ([]jobs.Outcome, error) {
+	out, err := d.commitWithSubmitterLeases(ctx, submitterSpecs, func() ([]jobs.Outcome, error) {
 		if !d.pair.BeginLeases() {
 			return nil, commit.ErrStopping
 		}
 		defer d.pair.EndLeases()
 
-		out, err := d.leases.LeaseJob(ctx, id, worker, submitterOrders[0].TTL)
+		out, err := d.leases.LeaseJob(ctx, id, worker, submitterSpecs[0].TTL)
 		if err != nil {
 			return nil, err
 		}

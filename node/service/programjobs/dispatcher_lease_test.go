@@ -27,7 +27,7 @@ func read(f jobs.File, err error) string {
 // Guarantee: lost-workers.
 func TestReport_firstOutputWins(t *testing.T) {
 	f, ctx := start(t), t.Context()
-	id := f.order(jobs.Order{ID: jobs.ID{1}, Retries: 1, Input: f.upload("in")}).Job.ID
+	id := f.order(jobs.TaskSpec{ID: jobs.ID{1}, Retries: 1, Input: f.upload("in")}).Job.ID
 	late := f.ask("late", time.Second)
 	f.advance(3 * time.Second)
 	second := f.ask("second", time.Hour)
@@ -58,7 +58,7 @@ func TestReport_firstOutputWins(t *testing.T) {
 func TestReport_rejectsOutputOfCancelledJob(t *testing.T) {
 	for purge, want := range map[bool]string{false: "cancelled", true: "purged"} {
 		f := start(t)
-		f.order(jobs.Order{ID: jobs.ID{1}})
+		f.order(jobs.TaskSpec{ID: jobs.ID{1}})
 		l := f.ask("w", time.Hour)
 		_, err := f.queue.Cancel(t.Context(), []jobs.ID{l.Job.ID}, purge, jobs.AckDefault)
 		jobstest.Check(t, err)
@@ -79,7 +79,7 @@ func TestRights_otherCallersCannotUseALease(t *testing.T) {
 	defer held.Release()
 	_, err = f.Hold(ben, sum)
 	f.want("Hold by another client", code(err), jobs.CodeNotUploaded)
-	id := f.order(jobs.Order{ID: jobs.ID{1}, Owner: "anna", Files: []jobs.OrderFile{{Path: "f", Upload: held}}}).Job.ID
+	id := f.order(jobs.TaskSpec{ID: jobs.ID{1}, Owner: "anna", Files: []jobs.TaskSpecFile{{Path: "f", Upload: held}}}).Job.ID
 	if l, err := f.Lease(ben, jobs.LeaseQuery{Kind: "k"}); l != nil || err != nil {
 		t.Fatalf("another client leases %v, %v", l, err)
 	}
@@ -105,7 +105,7 @@ func TestSetPause_stopsLeasesOfOneKind(t *testing.T) {
 	f, ctx := start(t), t.Context()
 	_, err := f.SetPause(ctx, jobs.Pause{ID: jobs.ID{9}, Kind: "k"}, true)
 	jobstest.Check(t, err)
-	if own := f.order(jobs.Order{ID: jobs.ID{1}, Worker: "w", TTL: time.Hour}); own.Ticket != "" || f.ask("w", time.Hour) != nil {
+	if own := f.order(jobs.TaskSpec{ID: jobs.ID{1}, Worker: "w", TTL: time.Hour}); own.Ticket != "" || f.ask("w", time.Hour) != nil {
 		t.Error("a paused job was leased")
 	}
 	f.submit(2, "", "other")

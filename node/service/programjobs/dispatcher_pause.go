@@ -54,7 +54,7 @@ func (d *Dispatcher) isSuperseded(ctx context.Context, id jobs.ID, granted *jobs
 }
 
 // withholdSubmitterLeases removes the tickets of superseded leases from the outcomes of a batch.
-func (d *Dispatcher) withholdSubmitterLeases(ctx context.Context, batch []jobs.Order, out []jobs.Outcome) {
+func (d *Dispatcher) withholdSubmitterLeases(ctx context.Context, batch []jobs.TaskSpec, out []jobs.Outcome) {
 	for i := range out {
 		id, attempt, err := d.leases.ParseTicket(out[i].Ticket)
 		if err == nil && d.isSuperseded(ctx, id, &jobs.Task{Attempt: attempt, Worker: batch[i].Worker}) {

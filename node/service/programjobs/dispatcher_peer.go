@@ -111,23 +111,23 @@ func (d *Dispatcher) mayLease(id jobs.ID) bool {
 	return d.pair.MayLease() && !isCompletedAtPeer
 }
 
-// restrictSubmitterLeases clears the TTL of each order whose submitter must not get the lease: the kind is paused, the
-// worker is quarantined, or another worker has leased or claimed the job. An order without a TTL requests no lease.
-func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.Order) error {
+// restrictSubmitterLeases clears the TTL of each spec whose submitter must not get the lease: the kind is paused, the
+// worker is quarantined, or another worker has leased or claimed the job. A spec without a TTL requests no lease.
+func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.TaskSpec) error {
 	pauses, err := d.registry.Pauses(ctx)
 	if err != nil {
 		return err
 	}
 
-	var submitterOrders []*jobs.Order
+	var submitterSpecs []*jobs.TaskSpec
 	var ids []jobs.ID
 	for i := range batch {
-		switch o := &batch[i]; {
-		case o.TTL <= 0:
-		case pauses.Of(o.Action.Kind) != nil || d.roster.IsQuarantined(o.Worker):
-			o.TTL = 0
+		switch spec := &batch[i]; {
+		case spec.TTL <= 0:
+		case pauses.Of(spec.Action.Kind) != nil || d.roster.IsQuarantined(spec.Worker):
+			spec.TTL = 0
 		case d.pair.Paired():
-			submitterOrders, ids = append(submitterOrders, o), append(ids, o.ID)
+			submitterSpecs, ids = append(submitterSpecs, spec), append(ids, spec.ID)
 		}
 	}
 
@@ -137,14 +137,14 @@ func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.O
 	}
 
 	var claims []replica.Claim
-	var claimOrders []*jobs.Order
-	for _, o := range submitterOrders {
-		j, exists := known[o.ID]
+	var claimSpecs []*jobs.TaskSpec
+	for _, spec := range submitterSpecs {
+		j, exists := known[spec.ID]
 		switch {
-		case exists && !d.mayLease(o.ID), j.Phase == jobs.Leased && j.Worker != o.Worker:
-			o.TTL = 0
+		case exists && !d.mayLease(spec.ID), j.Phase == jobs.Leased && j.Worker != spec.Worker:
+			spec.TTL = 0
 		case j.Phase != jobs.Over:
-			claims, claimOrders = append(claims, replica.Claim{ID: o.ID, Attempt: j.Attempt + 1, Holder: o.Worker}), append(claimOrders, o)
+			claims, claimSpecs = append(claims, replica.Claim{ID: spec.ID, Attempt: j.Attempt + 1, Holder: spec.Worker}), append(claimSpecs, spec)
 		}
 	}
 
@@ -152,7 +152,7 @@ func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.O
 	isBehind := d.pair.Behind() != nil // see commitGrants
 	for i, isGranted := range granted {
 		if !isGranted || isBehind {
-			claimOrders[i].TTL = 0
+			claimSpecs[i].TTL = 0
 		}
 	}
 
@@ -160,7 +160,7 @@ func (d *Dispatcher) restrictSubmitterLeases(ctx context.Context, batch []jobs.O
 }
 
 // checkPeerSpace returns an error if a connected peer lacks the space for the blobs of a batch.
-func (d *Dispatcher) checkPeerSpace(ctx context.Context, batch []jobs.Order) error {
+func (d *Dispatcher) checkPeerSpace(ctx context.Context, batch []jobs.TaskSpec) error {
 	if !d.pair.Connected() {
 		return nil
 	}

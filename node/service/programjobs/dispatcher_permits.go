@@ -102,19 +102,19 @@ func (d *Dispatcher) releaseUnused(ctx context.Context, permits []replica.Permit
 	d.pair.Admit(context.WithoutCancel(ctx), nil, unused)
 }
 
-// acquireSubmitterPermits acquires permits for the submissions (orders) that request a lease of a limited kind, and
+// acquireSubmitterPermits acquires permits for the specs that request a lease of a limited kind, and
 // clears the TTL of those that get none.
-func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.Order) ([]replica.Permit, error) {
+func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.TaskSpec) ([]replica.Permit, error) {
 	limits, err := d.catalog.Limits(ctx)
 	if len(limits) == 0 {
 		return nil, err
 	}
 
-	var orders []*jobs.Order
+	var specs []*jobs.TaskSpec
 	var ids []jobs.ID
 	for i := range batch {
-		if o := &batch[i]; o.TTL > 0 && limits.Of(o.Action.Kind) != nil {
-			orders, ids = append(orders, o), append(ids, o.ID)
+		if spec := &batch[i]; spec.TTL > 0 && limits.Of(spec.Action.Kind) != nil {
+			specs, ids = append(specs, spec), append(ids, spec.ID)
 		}
 	}
 
@@ -124,20 +124,20 @@ func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.O
 	}
 
 	var permits, acquired []replica.Permit
-	var permitOrders []*jobs.Order
-	for _, o := range orders {
-		j := known[o.ID]
-		isTaken := j.Phase == jobs.Leased && j.Worker != o.Worker
+	var permitSpecs []*jobs.TaskSpec
+	for _, spec := range specs {
+		j := known[spec.ID]
+		isTaken := j.Phase == jobs.Leased && j.Worker != spec.Worker
 		if isTaken || j.Phase == jobs.Over || j.Phase == jobs.Scheduled || j.Group.Key != "" {
-			o.TTL = 0
+			spec.TTL = 0
 			continue
 		}
 
-		p := replica.Permit{ID: o.ID, Kind: o.Action.Kind, Attempt: j.Attempt + 1}
+		p := replica.Permit{ID: spec.ID, Kind: spec.Action.Kind, Attempt: j.Attempt + 1}
 		if j.Phase == jobs.Leased {
 			p.Use = replica.RestartAttempt
 		}
-		permits, permitOrders = append(permits, p), append(permitOrders, o)
+		permits, permitSpecs = append(permits, p), append(permitSpecs, spec)
 	}
 
 	admissions, err := d.acquirePermits(ctx, permits)
@@ -145,16 +145,16 @@ func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.O
 		if a == replica.Admitted {
 			acquired = append(acquired, permits[i])
 		} else {
-			permitOrders[i].TTL = 0
+			permitSpecs[i].TTL = 0
 		}
 	}
 	return acquired, err
 }
 
-// commitWithSubmitterLeases calls commit for a batch in which an order with a TTL requests the job's lease for its
-// submitter. First it clears the TTL of the orders whose submitter must not get the lease.
-func (d *Dispatcher) commitWithSubmitterLeases(ctx context.Context, batch []jobs.Order, commit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
-	if !slices.ContainsFunc(batch, func(o jobs.Order) bool { return o.TTL > 0 }) {
+// commitWithSubmitterLeases calls commit for a batch in which a spec with a TTL requests the job's lease for its
+// submitter. First it clears the TTL of the specs whose submitter must not get the lease.
+func (d *Dispatcher) commitWithSubmitterLeases(ctx context.Context, batch []jobs.TaskSpec, commit func() ([]jobs.Outcome, error)) ([]jobs.Outcome, error) {
+	if !slices.ContainsFunc(batch, func(spec jobs.TaskSpec) bool { return spec.TTL > 0 }) {
 		return commit()
 	}
 	endDecision := d.pair.BeginDecision()

@@ -12,8 +12,8 @@ import (
 func TestRefuseOutput_tooLarge(t *testing.T) {
 	f := start(t)
 	tooLarge := jobs.Errorf(jobs.CodeTooLarge, "the limit is 7")
-	id := f.order(jobs.Order{ID: jobs.ID{1}, Retries: 2}).Job.ID
-	own := f.order(jobs.Order{ID: jobs.ID{2}, Tags: jobs.Tags{Run: "r"}, Worker: jobs.RunWorkerPrefix + "host", TTL: time.Hour})
+	id := f.order(jobs.TaskSpec{ID: jobs.ID{1}, Retries: 2}).Job.ID
+	own := f.order(jobs.TaskSpec{ID: jobs.ID{2}, Tags: jobs.Tags{Run: "r"}, Worker: jobs.RunWorkerPrefix + "host", TTL: time.Hour})
 	for _, ticket := range []string{"forged", f.ask("w", time.Hour).Ticket, own.Ticket} {
 		if err := f.RefuseOutput(t.Context(), ticket, 8, tooLarge); jobs.CodeOf(err) != jobs.CodeTooLarge {
 			t.Errorf("the worker gets %v", err)
@@ -36,7 +36,7 @@ func TestRefuseOutput_noRoom(t *testing.T) {
 	}
 	var leases []*jobs.TaskLease
 	for i, ttl := range []time.Duration{time.Hour, time.Second, time.Second} {
-		f.order(jobs.Order{ID: jobs.ID{byte(i + 1)}})
+		f.order(jobs.TaskSpec{ID: jobs.ID{byte(i + 1)}})
 		leases = append(leases, f.ask("w", ttl))
 	}
 	resent, discarded, unsized := leases[0], leases[1], leases[2]

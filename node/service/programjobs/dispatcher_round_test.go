@@ -74,9 +74,9 @@ func slots(n int) (queries []jobs.LeaseQuery) {
 
 // submitMany submits n jobs of kind k in one commit. The job with index i has priority i%10.
 func (f *fixture) submitMany(n int) {
-	batch := make([]jobs.Order, n)
+	batch := make([]jobs.TaskSpec, n)
 	for i := range batch {
-		batch[i] = jobs.Order{ID: jobs.ID{0xff, byte(i >> 8), byte(i)}, Action: jobs.Action{Kind: "k"}, Priority: i % 10}
+		batch[i] = jobs.TaskSpec{ID: jobs.ID{0xff, byte(i >> 8), byte(i)}, Action: jobs.Action{Kind: "k"}, Priority: i % 10}
 	}
 	_, err := f.Submit(f.t.Context(), batch, jobs.AckDefault)
 	jobstest.Check(f.t, err)
@@ -150,7 +150,7 @@ func (f *fixture) failInTurn(first, second, reason string) {
 	for i := range byte(9) {
 		f.advance(time.Minute)
 		f.ask(second, time.Hour)
-		f.order(jobs.Order{ID: jobs.ID{0xee, i}, Retries: 1})
+		f.order(jobs.TaskSpec{ID: jobs.ID{0xee, i}, Retries: 1})
 		f.mustEnd(f.ask(first, time.Hour), "no module")
 		f.advance(2 * time.Second)
 		f.mustEnd(f.ask(second, time.Hour), reason)
@@ -159,7 +159,7 @@ func (f *fixture) failInTurn(first, second, reason string) {
 }
 
 func TestLease_jobThatTheFirstWaiterCannotTakeReachesTheSecond(t *testing.T) {
-	job := jobs.Order{ID: jobs.ID{1}, Retries: 5, Needs: jobs.Needs{Cores: 2, Memory: 1 << 30}}
+	job := jobs.TaskSpec{ID: jobs.ID{1}, Retries: 5, Needs: jobs.Needs{Cores: 2, Memory: 1 << 30}}
 	submit := func(f *fixture) { f.order(job) }
 	for name, c := range map[string]struct {
 		has           jobs.Needs

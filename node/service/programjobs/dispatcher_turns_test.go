@@ -15,26 +15,26 @@ import (
 
 // orderModel is the lease order for a list of kinds.
 type orderModel struct {
-	queued []jobs.Order // oldest first
-	served [3][]string  // by priority: kinds, the most recently served last
+	queued []jobs.TaskSpec // oldest first
+	served [3][]string     // by priority: kinds, the most recently served last
 	paused map[string]bool
 }
 
 func (m *orderModel) lease(kinds []string, n int) (ids []jobs.ID) {
 	for range n {
-		ready := slices.DeleteFunc(slices.Clone(m.queued), func(o jobs.Order) bool {
+		ready := slices.DeleteFunc(slices.Clone(m.queued), func(o jobs.TaskSpec) bool {
 			return m.paused[o.Action.Kind] || !slices.Contains(kinds, o.Action.Kind)
 		})
 		if len(ready) == 0 {
 			break
 		}
-		turn := func(o jobs.Order) int { return slices.Index(m.served[o.Priority], o.Action.Kind) }
-		next := slices.MinFunc(ready, func(a, b jobs.Order) int {
+		turn := func(o jobs.TaskSpec) int { return slices.Index(m.served[o.Priority], o.Action.Kind) }
+		next := slices.MinFunc(ready, func(a, b jobs.TaskSpec) int {
 			return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(turn(a), turn(b)))
 		})
 		others := slices.DeleteFunc(m.served[next.Priority], func(kind string) bool { return kind == next.Action.Kind })
 		m.served[next.Priority] = append(others, next.Action.Kind)
-		m.queued = slices.DeleteFunc(m.queued, func(o jobs.Order) bool { return o.ID == next.ID })
+		m.queued = slices.DeleteFunc(m.queued, func(o jobs.TaskSpec) bool { return o.ID == next.ID })
 		ids = append(ids, next.ID)
 	}
 	return ids
@@ -58,9 +58,9 @@ func TestLeaseMany_listFollowsTheModel(t *testing.T) {
 				_, err := f.SetPause(t.Context(), pause, m.paused[kind])
 				jobstest.Check(t, err)
 			case op < 14:
-				o := jobs.Order{ID: jobs.ID{1, byte(step)}, Action: jobs.Action{Kind: kind}, Priority: rng.IntN(len(m.served))}
+				o := jobs.TaskSpec{ID: jobs.ID{1, byte(step)}, Action: jobs.Action{Kind: kind}, Priority: rng.IntN(len(m.served))}
 				o.Needs.Cores = 1 + rng.IntN(2)
-				_, err := f.Submit(t.Context(), []jobs.Order{o}, jobs.AckDefault)
+				_, err := f.Submit(t.Context(), []jobs.TaskSpec{o}, jobs.AckDefault)
 				jobstest.Check(t, err)
 				m.queued = append(m.queued, o)
 			default:

@@ -37,7 +37,7 @@ func (d *Dispatcher) MayReplace(s store.Successor) bool {
 
 // replaceAfterSubmit lets the unique jobs of a batch replace their predecessors before Submit returns, so that the
 // client finds the predecessors already replaced.
-func (d *Dispatcher) replaceAfterSubmit(ctx context.Context, batch []jobs.Order, out []jobs.Outcome) {
+func (d *Dispatcher) replaceAfterSubmit(ctx context.Context, batch []jobs.TaskSpec, out []jobs.Outcome) {
 	_ = d.taskTable.ReplaceDeferredBy(ctx, batch, out) // the jobs are committed; Step tries again, and logs a failure
 }
 

@@ -83,7 +83,7 @@ func TestStep_stalledWriterDoesNotCountAgainstALease(t *testing.T) {
 						t.Fatalf("got phase %d (%v), want %d", task.Phase, err, want)
 					}
 				}
-				_, err := f.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{1}, Retries: 5, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault)
+				_, err := f.Submit(t.Context(), []jobs.TaskSpec{{ID: jobs.ID{1}, Retries: 5, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault)
 				jobstest.Check(t, err)
 				f.ask("w", period)
 				delay.Store(int64(c.commit))

@@ -13,7 +13,7 @@ const period = 3 * time.Second
 func startLeased(t *testing.T) (*fixture, *jobs.TaskLease) {
 	f := start(t)
 	f.step()
-	if _, err := f.Submit(t.Context(), []jobs.Order{{ID: jobs.ID{1}, Retries: 5, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault); err != nil {
+	if _, err := f.Submit(t.Context(), []jobs.TaskSpec{{ID: jobs.ID{1}, Retries: 5, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault); err != nil {
 		t.Fatal(err)
 	}
 	l, err := f.Lease(t.Context(), jobs.LeaseQuery{Kind: "k", Worker: "w", TTL: period})

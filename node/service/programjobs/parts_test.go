@@ -44,17 +44,17 @@ func TestCatalog_aloneRefusesAnUnregisteredVersion(t *testing.T) {
 	catalog := newCatalog(cfg)
 
 	program := registry.Program{ID: jobs.ID{1}, Name: "app", Version: "1", Command: []string{"true"}}
-	row, err := program.Order(nil)
+	row, err := program.TaskSpec(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.TaskTable.Submit(t.Context(), []jobs.Order{row}); err != nil {
+	if _, err := s.TaskTable.Submit(t.Context(), []jobs.TaskSpec{row}); err != nil {
 		t.Fatal(err)
 	}
-	if err := catalog.Allows(t.Context(), &jobs.Order{ID: jobs.ID{2}, Action: jobs.Action{Kind: "app@1"}}); err != nil {
+	if err := catalog.Allows(t.Context(), &jobs.TaskSpec{ID: jobs.ID{2}, Action: jobs.Action{Kind: "app@1"}}); err != nil {
 		t.Errorf("the registered version: %v", err)
 	}
-	err = catalog.Allows(t.Context(), &jobs.Order{ID: jobs.ID{2}, Action: jobs.Action{Kind: "app@2"}})
+	err = catalog.Allows(t.Context(), &jobs.TaskSpec{ID: jobs.ID{2}, Action: jobs.Action{Kind: "app@2"}})
 	if jobs.CodeOf(err) != jobs.CodeInvalid {
 		t.Errorf("another version: got %v, want %s", err, jobs.CodeInvalid)
 	}
@@ -111,8 +111,8 @@ func TestDispatcher_aloneLeasesASubmittedJobOnce(t *testing.T) {
 	catalog, peer := newCatalog(cfg), newPeerView(cfg)
 	dispatcher := newDispatcher(cfg, catalog, newWorkers(cfg, catalog, peer), peer)
 
-	order := jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}}
-	if _, err := dispatcher.Submit(t.Context(), []jobs.Order{order}, jobs.AckDefault); err != nil {
+	order := jobs.TaskSpec{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}}
+	if _, err := dispatcher.Submit(t.Context(), []jobs.TaskSpec{order}, jobs.AckDefault); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []int{1, 0} {

@@ -11,7 +11,7 @@ import (
 )
 
 // submitFunc is Dispatcher.Submit.
-type submitFunc func(ctx context.Context, batch []jobs.Order, ack jobs.Ack) ([]jobs.Outcome, error)
+type submitFunc func(ctx context.Context, batch []jobs.TaskSpec, ack jobs.Ack) ([]jobs.Outcome, error)
 
 // Registrar changes the registered programs, the pauses and the limits. Each is stored and replicated as a
 // job row. A Registrar is safe for concurrent use.

@@ -38,7 +38,7 @@ func (r *Registrar) SetLimit(ctx context.Context, l jobs.KindLimit) (jobs.Durabi
 		}
 	}
 
-	out, err := r.submit(ctx, []jobs.Order{l.Order()}, jobs.AckDefault)
+	out, err := r.submit(ctx, []jobs.TaskSpec{l.TaskSpec()}, jobs.AckDefault)
 	if err != nil {
 		return jobs.Durability{}, err
 	}

@@ -23,7 +23,7 @@ func (r *Registrar) SetPause(ctx context.Context, p jobs.Pause, on bool) (jobs.P
 		}
 	}
 	if err == nil && on {
-		_, err = r.submit(ctx, []jobs.Order{p.Order()}, jobs.AckDefault)
+		_, err = r.submit(ctx, []jobs.TaskSpec{p.TaskSpec()}, jobs.AckDefault)
 	}
 	if err == nil && len(superseded) > 0 {
 		_, err = r.withdraw(ctx, superseded)

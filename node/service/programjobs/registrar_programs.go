@@ -12,7 +12,7 @@ import (
 
 // AddProgram registers p. A node that is behind accepts only a version that is named and new: the peer may have used
 // the next number, or removed the registration that p repeats. See server.Registry.
-func (r *Registrar) AddProgram(ctx context.Context, p registry.Program, files []jobs.OrderFile) (registry.Program, jobs.Durability, error) {
+func (r *Registrar) AddProgram(ctx context.Context, p registry.Program, files []jobs.TaskSpecFile) (registry.Program, jobs.Durability, error) {
 	r.changeMu.Lock()
 	defer r.changeMu.Unlock()
 	behind := r.commit.Pair.Behind()
@@ -25,7 +25,7 @@ func (r *Registrar) AddProgram(ctx context.Context, p registry.Program, files []
 		return p, jobs.Durability{}, behind
 	}
 
-	o, err := prepareRegistration(all, &p, files)
+	spec, err := prepareRegistration(all, &p, files)
 	if err != nil {
 		return p, jobs.Durability{}, err
 	}
@@ -39,7 +39,7 @@ func (r *Registrar) AddProgram(ctx context.Context, p registry.Program, files []
 		return p, jobs.Durability{}, cmp.Or(behind, err)
 	}
 
-	out, err := r.submit(ctx, []jobs.Order{o}, jobs.AckDefault)
+	out, err := r.submit(ctx, []jobs.TaskSpec{spec}, jobs.AckDefault)
 	if err == nil && out[0].Err == nil {
 		err = r.removeSuperseded(ctx, p.Name)
 	}
@@ -69,7 +69,7 @@ func (r *Registrar) removeSuperseded(ctx context.Context, kind string) error {
 
 // prepareRegistration sets the version and the files of p, and returns the submission for p's row. If p
 // equals a registered version, the submission is for the existing row.
-func prepareRegistration(all registry.Programs, p *registry.Program, files []jobs.OrderFile) (jobs.Order, error) {
+func prepareRegistration(all registry.Programs, p *registry.Program, files []jobs.TaskSpecFile) (jobs.TaskSpec, error) {
 	existing, versioned := all.Named(p.Kind()), p.Version != ""
 	if !versioned {
 		last := 0
@@ -81,28 +81,28 @@ func prepareRegistration(all registry.Programs, p *registry.Program, files []job
 		existing, p.Version = all.Named(p.Name), strconv.Itoa(last+1)
 	}
 
-	o, err := p.Order(files)
+	spec, err := p.TaskSpec(files)
 	if err != nil {
-		return o, err
+		return spec, err
 	}
-	_, action, err := o.Job()
+	_, action, err := spec.Job()
 	if err != nil {
-		return o, err
+		return spec, err
 	}
 
 	kept, err := registry.ProgramOf(action)
 	switch p.Command, p.Files = kept.Command, kept.Files; {
 	case err != nil:
-		return o, err
+		return spec, err
 	case existing != nil && existing.Same(p):
 		*p = *existing
 	case existing != nil && versioned:
-		return o, jobs.Errorf(jobs.CodeConflict, "%s is already registered with different files or settings, and a version never changes: choose another version, or omit it to get the next number", p.Kind())
+		return spec, jobs.Errorf(jobs.CodeConflict, "%s is already registered with different files or settings, and a version never changes: choose another version, or omit it to get the next number", p.Kind())
 	case len(all) >= registry.MaxPrograms:
-		return o, jobs.Errorf(jobs.CodeConflict, "the limit of %d registered program versions is reached: remove some", len(all))
+		return spec, jobs.Errorf(jobs.CodeConflict, "the limit of %d registered program versions is reached: remove some", len(all))
 	}
 
-	return p.Order(files)
+	return p.TaskSpec(files)
 }
 
 // RemoveProgram removes one version if kind is NAME@VERSION, or all versions if it is NAME. See server.Registry.

@@ -18,9 +18,9 @@ func TestPrograms_sameVersionAtBothNodes(t *testing.T) {
 	for _, repair := range []string{"add", "remove"} {
 		f, ctx := start(t), t.Context()
 		for i, p := range [][2]string{{"v", "cat"}, {"v", "tac"}, {"same", "cat"}, {"same", "cat"}} {
-			o, err := registry.Program{ID: jobs.ID{byte(9 - i)}, Name: p[0], Version: "1", Command: p[1:]}.Order(nil)
+			o, err := registry.Program{ID: jobs.ID{byte(9 - i)}, Name: p[0], Version: "1", Command: p[1:]}.TaskSpec(nil)
 			if err == nil {
-				_, err = f.Submit(ctx, []jobs.Order{o}, jobs.AckDefault)
+				_, err = f.Submit(ctx, []jobs.TaskSpec{o}, jobs.AckDefault)
 			}
 			jobstest.Check(t, err)
 			f.pass(time.Second)
@@ -56,9 +56,9 @@ func TestPrograms_sameVersionAtBothNodes(t *testing.T) {
 func TestPrograms_clientCannotChangeWhatRuns(t *testing.T) {
 	f, ctx := start(t), t.Context()
 	script := f.upload("#!/bin/sh\n")
-	files := []jobs.OrderFile{{Path: "k.sh", Upload: script, Executable: true}}
+	files := []jobs.TaskSpecFile{{Path: "k.sh", Upload: script, Executable: true}}
 	p := registry.Program{ID: jobs.ID{9}, Name: "k", Command: []string{"k.sh", "first"}, Needs: jobs.Needs{Cores: 2, Arch: "arm64"}}
-	f.order(jobs.Order{ID: jobs.ID{1}, Action: jobs.Action{Env: map[string]string{"A": "b"}}}) // before the registration
+	f.order(jobs.TaskSpec{ID: jobs.ID{1}, Action: jobs.Action{Env: map[string]string{"A": "b"}}}) // before the registration
 	for range 2 {
 		added, _, err := f.AddProgram(ctx, p, files)
 		jobstest.Check(t, err)
@@ -67,17 +67,17 @@ func TestPrograms_clientCannotChangeWhatRuns(t *testing.T) {
 	_, _, err := f.AddProgram(ctx, registry.Program{ID: jobs.ID{8}, Name: "k", Version: "1", Command: []string{"cat"}}, nil)
 	f.want("changed version", code(err), jobs.CodeConflict)
 	for name, c := range map[string]struct {
-		order jobs.Order
+		order jobs.TaskSpec
 		want  jobs.Code
 	}{
-		"arguments":       {jobs.Order{Action: jobs.Action{Kind: "k", Args: []jobs.Arg{"x"}}}, ""},
-		"unregistered":    {jobs.Order{Action: jobs.Action{Kind: "other", Program: "sh"}}, ""},
-		"variables":       {jobs.Order{Action: jobs.Action{Kind: "k", Env: map[string]string{"LD_PRELOAD": "x"}}}, jobs.CodeForbidden},
-		"program":         {jobs.Order{Action: jobs.Action{Kind: "k", Program: "sh"}}, jobs.CodeForbidden},
-		"replaced file":   {jobs.Order{Action: jobs.Action{Kind: "k"}, Files: []jobs.OrderFile{{Path: "k.sh", Upload: f.upload("other")}}}, jobs.CodeForbidden},
-		"reserved kind":   {jobs.Order{Action: jobs.Action{Kind: jobs.ProgramKind}}, jobs.CodeForbidden},
-		"unknown version": {jobs.Order{Action: jobs.Action{Kind: "k@9"}}, jobs.CodeInvalid},
-		"architecture":    {jobs.Order{Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Arch: "amd64"}}, jobs.CodeInvalid},
+		"arguments":       {jobs.TaskSpec{Action: jobs.Action{Kind: "k", Args: []jobs.Arg{"x"}}}, ""},
+		"unregistered":    {jobs.TaskSpec{Action: jobs.Action{Kind: "other", Program: "sh"}}, ""},
+		"variables":       {jobs.TaskSpec{Action: jobs.Action{Kind: "k", Env: map[string]string{"LD_PRELOAD": "x"}}}, jobs.CodeForbidden},
+		"program":         {jobs.TaskSpec{Action: jobs.Action{Kind: "k", Program: "sh"}}, jobs.CodeForbidden},
+		"replaced file":   {jobs.TaskSpec{Action: jobs.Action{Kind: "k"}, Files: []jobs.TaskSpecFile{{Path: "k.sh", Upload: f.upload("other")}}}, jobs.CodeForbidden},
+		"reserved kind":   {jobs.TaskSpec{Action: jobs.Action{Kind: jobs.ProgramKind}}, jobs.CodeForbidden},
+		"unknown version": {jobs.TaskSpec{Action: jobs.Action{Kind: "k@9"}}, jobs.CodeInvalid},
+		"architecture":    {jobs.TaskSpec{Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Arch: "amd64"}}, jobs.CodeInvalid},
 	} {
 		f.want(name, code(f.Allows(ctx, &c.order)), c.want)
 	}
@@ -87,7 +87,7 @@ func TestPrograms_clientCannotChangeWhatRuns(t *testing.T) {
 	if code(err) != jobs.CodeLeaseEnded || f.view(jobs.ID{1}).Rank != jobs.Failed {
 		t.Errorf("a job with variables that predates the registration: %v", err)
 	}
-	f.order(jobs.Order{ID: jobs.ID{2}, Action: jobs.Action{Args: []jobs.Arg{"x"}}})
+	f.order(jobs.TaskSpec{ID: jobs.ID{2}, Action: jobs.Action{Args: []jobs.Arg{"x"}}})
 	if l, err := f.Lease(worker, jobs.LeaseQuery{Worker: "w", Has: jobs.Needs{Cores: 1}}); l != nil || err != nil || f.Enrolled()["w"].Cores != 1 {
 		t.Fatalf("a worker with too few cores leases %v, %v", l, err)
 	}

@@ -46,10 +46,10 @@ func (f *fixture) as(client string) context.Context {
 func entryID(name string) jobs.ID { return jobs.KeyID("", "", name) }
 
 // submitEach submits a job for each name, and returns those that were accepted.
-func (n *sharedNode) submitEach(client string, names []string, change func(o *jobs.Order, name string)) []jobs.Outcome {
-	batch := make([]jobs.Order, len(names))
+func (n *sharedNode) submitEach(client string, names []string, change func(o *jobs.TaskSpec, name string)) []jobs.Outcome {
+	batch := make([]jobs.TaskSpec, len(names))
 	for i, name := range names {
-		batch[i] = jobs.Order{ID: entryID(name), Owner: client, Retries: 1, Action: jobs.Action{Kind: "k"}}
+		batch[i] = jobs.TaskSpec{ID: entryID(name), Owner: client, Retries: 1, Action: jobs.Action{Kind: "k"}}
 		change(&batch[i], name)
 	}
 	out, err := n.Submit(n.as(client), batch, jobs.AckDefault)
@@ -97,7 +97,7 @@ func (n *sharedNode) listedKinds() []jobs.KindCount {
 	return kinds
 }
 
-func leaseToName(o *jobs.Order, name string) { o.Worker, o.TTL = name, time.Hour }
+func leaseToName(o *jobs.TaskSpec, name string) { o.Worker, o.TTL = name, time.Hour }
 
 // sharedTables has each table whose keys a client chooses.
 var sharedTables = map[string]struct {
@@ -151,7 +151,7 @@ var sharedTables = map[string]struct {
 	"kinds": {
 		share: 2500,
 		add: func(n *sharedNode, client string, names []string) {
-			n.submitEach(client, names, func(o *jobs.Order, name string) { o.Action.Kind = name })
+			n.submitEach(client, names, func(o *jobs.TaskSpec, name string) { o.Action.Kind = name })
 		},
 		has:  func(n *sharedNode, _, name string) bool { return n.store.Kind(name).Queued == 1 },
 		size: func(n *sharedNode) int { return len(n.listedKinds()) },
@@ -187,7 +187,7 @@ var sharedTables = map[string]struct {
 		share: 250,
 		add: func(n *sharedNode, client string, names []string) {
 			// With --clients all, the flood reads the jobs of the other client.
-			for _, o := range n.submitEach("bob", names, func(o *jobs.Order, _ string) { o.Tags.Run = "r" }) {
+			for _, o := range n.submitEach("bob", names, func(o *jobs.TaskSpec, _ string) { o.Tags.Run = "r" }) {
 				_, err := n.browser.Logs(rights.WithOwner(n.t.Context(), client), o.Job.ID, "")
 				n.mustBeLimit(err)
 			}

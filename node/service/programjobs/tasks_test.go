@@ -82,7 +82,7 @@ func (f *fixture) use(n *programjobstest.Node) {
 
 func (f *fixture) submit(id byte, owner, kind string) jobs.Job {
 	f.t.Helper()
-	out, err := f.Submit(f.t.Context(), []jobs.Order{{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: kind}}}, jobs.AckDefault)
+	out, err := f.Submit(f.t.Context(), []jobs.TaskSpec{{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: kind}}}, jobs.AckDefault)
 	jobstest.Check(f.t, err)
 	return out[0].Job
 }
@@ -111,10 +111,10 @@ func (f *fixture) view(id jobs.ID) jobs.View {
 	return v
 }
 
-func (f *fixture) order(o jobs.Order) jobs.Outcome {
+func (f *fixture) order(o jobs.TaskSpec) jobs.Outcome {
 	f.t.Helper()
 	o.Action.Kind = "k"
-	out, err := f.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault)
+	out, err := f.Submit(f.t.Context(), []jobs.TaskSpec{o}, jobs.AckDefault)
 	jobstest.Check(f.t, err)
 	return out[0]
 }
@@ -237,9 +237,9 @@ func TestBacklog_countsRegisteredKindsOnly(t *testing.T) {
 	for id, kind := range []string{"k", "k", "k", "not-registered"} {
 		f.submit(byte(id+1), "anna", kind)
 	}
-	_, err = f.Submit(ctx, []jobs.Order{{ID: jobs.ID{8}, Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Arch: jobs.NoArch}}}, jobs.AckDefault)
+	_, err = f.Submit(ctx, []jobs.TaskSpec{{ID: jobs.ID{8}, Action: jobs.Action{Kind: "k"}, Needs: jobs.Needs{Arch: jobs.NoArch}}}, jobs.AckDefault)
 	jobstest.Check(t, err)
-	jobstest.Check(t, f.queue.Order(ctx, ec2.Orders{Drain: []string{"i-drains"}}))
+	jobstest.Check(t, f.queue.Instruct(ctx, ec2.Instructions{Drain: []string{"i-drains"}}))
 	jobstest.Check(t, f.queue.OrderQuarantine(ctx, "add", "i-wrong", "ops", "a test"))
 	for name, want := range map[string]bool{"i-drains": false, "i-wrong": false, "i-good": true} {
 		if l, err := f.Lease(rights.WithEnrolled(ctx), jobs.LeaseQuery{Worker: name, TTL: time.Hour}); err != nil || (l != nil) != want {

@@ -64,7 +64,7 @@ type Workers struct {
 	holders     *holderTable
 
 	vacancies map[fleetKey]vacancy
-	streaks   map[string]failureStreak // by worker of the fleet
+	streaks   map[string]fleetFailures // by worker of the fleet
 	order     *fleetOrder              // nil if it must be rebuilt
 
 	enforced   map[string]string // the quarantined workers at the last enforceQuarantine
@@ -93,7 +93,7 @@ func newWorkers(cfg *Config, catalog *Catalog, peer *peerView) *Workers {
 		declined:     map[workerKey]declinedJob{},
 		holders:      new(holderTable),
 		vacancies:    map[fleetKey]vacancy{},
-		streaks:      map[string]failureStreak{},
+		streaks:      map[string]fleetFailures{},
 	}
 }
 

@@ -26,8 +26,8 @@ func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
 		FleetRuns: registry.RunsHandlers, HasClient: func(string) bool { return hasToken },
 	}))
 	submitted := 0
-	submit := func(n int, o jobs.Order) {
-		batch := make([]jobs.Order, n)
+	submit := func(n int, o jobs.TaskSpec) {
+		batch := make([]jobs.TaskSpec, n)
 		for i := range batch {
 			submitted++
 			o.ID, o.Action.Kind = jobs.ID{1, byte(submitted >> 8), byte(submitted)}, "k"
@@ -51,15 +51,15 @@ func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
 		}
 		return all[0], queued
 	}
-	submit(5, jobs.Order{Owner: "web"})
+	submit(5, jobs.TaskSpec{Owner: "web"})
 	if b, queued := backlog(); queued != 0 || b.Unserved != (registry.UnservedJobs{Count: 5, Owner: "web"}) {
 		t.Errorf("without a program: %+v", b)
 	}
 
 	_, _, err := f.AddProgram(ctx, registry.Program{ID: jobs.ID{9}, Name: "app", Command: []string{"true"}, Serves: []string{"k"}, As: "web"}, nil)
 	jobstest.Check(t, err)
-	submit(7, jobs.Order{Owner: "anna"})
-	submit(2, jobs.Order{Owner: "web", RunAt: f.clock().Add(time.Hour)})
+	submit(7, jobs.TaskSpec{Owner: "anna"})
+	submit(2, jobs.TaskSpec{Owner: "web", RunAt: f.clock().Add(time.Hour)})
 	for _, owner := range []string{"web", "anna"} {
 		_, err := f.Report(ctx, []jobs.TaskReport{{Ticket: lease(owner).Ticket, Error: "no", Final: true}})
 		jobstest.Check(t, err)
@@ -71,12 +71,12 @@ func TestBacklog_countsOnlyTheJobsOfTheHandlersClient(t *testing.T) {
 		t.Errorf("with a program: %+v", b)
 	}
 
-	submit(store.MaxReadyCount, jobs.Order{Owner: "web"})
+	submit(store.MaxReadyCount, jobs.TaskSpec{Owner: "web"})
 	if b, queued := backlog(); queued != store.MaxReadyCount+3 || b.Unserved != others {
 		t.Errorf("beyond the rows that are counted: %+v", b)
 	}
 
-	submit(1, jobs.Order{Owner: "web", Needs: jobs.Needs{Cores: 64, Memory: 1 << 40}})
+	submit(1, jobs.TaskSpec{Owner: "web", Needs: jobs.Needs{Cores: 64, Memory: 1 << 40}})
 	b, _ = backlog()
 	for _, q := range b.Queued {
 		if q.Needs.Cores > 1 || q.Needs.Memory > 0 {

@@ -13,9 +13,9 @@ import (
 // Guarantee: failing-jobs.
 func TestLease_lastRetryGoesToAnotherWorker(t *testing.T) {
 	f := start(t)
-	f.order(jobs.Order{ID: jobs.ID{1}})
+	f.order(jobs.TaskSpec{ID: jobs.ID{1}})
 	long := f.ask("good", time.Hour)
-	f.order(jobs.Order{ID: jobs.ID{2}, Retries: 2})
+	f.order(jobs.TaskSpec{ID: jobs.ID{2}, Retries: 2})
 	for _, worker := range []string{"bad1", "bad2"} {
 		f.mustEnd(f.ask(worker, time.Hour), "no module")
 		f.advance(20 * time.Second)
@@ -46,9 +46,9 @@ func TestLease_retryWaitsForABusyWorkerFromWhenItIsDue(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := start(t)
-			job := f.order(jobs.Order{ID: jobs.ID{10}, Retries: c.retries}).Job
+			job := f.order(jobs.TaskSpec{ID: jobs.ID{10}, Retries: c.retries}).Job
 			failing := f.ask("bad", time.Hour)
-			f.order(jobs.Order{ID: jobs.ID{11}})
+			f.order(jobs.TaskSpec{ID: jobs.ID{11}})
 			f.ask("good", jobs.MaxTaskLease)
 			_, err := f.Report(t.Context(), []jobs.TaskReport{{Ticket: failing.Ticket, Error: "no module", RetryAfter: c.delay}})
 			jobstest.Check(t, err)
@@ -76,7 +76,7 @@ func TestLease_retryDoesNotWaitForAWorkerThatHasExited(t *testing.T) {
 	for name, use := range map[string]func(f *fixture){
 		"idle": func(f *fixture) { f.ask("other", time.Hour) },
 		"after its last job": func(f *fixture) {
-			f.order(jobs.Order{ID: jobs.ID{1}})
+			f.order(jobs.TaskSpec{ID: jobs.ID{1}})
 			last := f.ask("other", time.Hour)
 			f.advance(time.Minute)
 			f.IsHolder(f.t.Context(), "other") // reads the table of holders
@@ -86,7 +86,7 @@ func TestLease_retryDoesNotWaitForAWorkerThatHasExited(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := start(t)
 			use(f)
-			f.order(jobs.Order{ID: jobs.ID{2}, Retries: 1})
+			f.order(jobs.TaskSpec{ID: jobs.ID{2}, Retries: 1})
 			f.mustEnd(f.ask("own", time.Hour), "timeout")
 			f.advance(time.Second) // the retry delay
 			if f.ask("own", time.Hour) != nil {
@@ -102,7 +102,7 @@ func TestLease_retryDoesNotWaitForAWorkerThatHasExited(t *testing.T) {
 
 func TestLease_lastRetryIsKeptForTheSubmitter(t *testing.T) {
 	f := start(t)
-	f.order(jobs.Order{ID: jobs.ID{1}, Retries: 1, Tags: jobs.Tags{Run: "r"}})
+	f.order(jobs.TaskSpec{ID: jobs.ID{1}, Retries: 1, Tags: jobs.Tags{Run: "r"}})
 	f.mustEnd(f.ask("bad1", time.Hour), "no module")
 	f.advance(20 * time.Second)
 	if _, _, err := f.Heartbeat(t.Context(), jobs.Invocation{InvocationKey: jobs.InvocationKey{Run: "r", ID: "1"}, Kind: "k", Worker: "run-host", Slots: 1}); err != nil {
@@ -122,7 +122,7 @@ func TestLease_setsAsideAWorker(t *testing.T) {
 		f := start(t)
 		f.failInTurn("bad", "good", reason)
 		f.ask("bad", time.Hour) // only a present worker is reported
-		next := f.order(jobs.Order{ID: jobs.ID{9}}).Job
+		next := f.order(jobs.TaskSpec{ID: jobs.ID{9}}).Job
 		if told := f.Exclusions(t.Context(), next, new(jobs.Task), false); (len(f.SetAside()) == 1) != isSetAside || (len(told) == 1) != isSetAside {
 			t.Errorf("%q elsewhere: %q are set aside: %q", reason, f.SetAside(), told)
 		}
@@ -162,25 +162,25 @@ func TestQuarantine_endsLeases(t *testing.T) {
 
 func TestLease_afterARestartLastRetryWaitsForABusyWorker(t *testing.T) {
 	for name, c := range map[string]struct {
-		held   jobs.Order // the job of the busy worker
-		client string     // of the failing worker; "" if it serves all
+		held   jobs.TaskSpec // the job of the busy worker
+		client string        // of the failing worker; "" if it serves all
 		waits  bool
 	}{
-		"same owner":               {jobs.Order{Owner: "ann"}, "ann", true},
-		"job without an owner":     {jobs.Order{}, "ann", true},
-		"workers serve all owners": {jobs.Order{Owner: "bob"}, "", true},
-		"another client's worker":  {jobs.Order{Owner: "bob"}, "ann", false},
-		"another kind":             {jobs.Order{Owner: "ann", Action: jobs.Action{Kind: "other"}}, "ann", false},
-		"another run's own job":    {jobs.Order{Owner: "ann", Tags: jobs.Tags{Run: "r"}, Worker: "run-host"}, "ann", false},
+		"same owner":               {jobs.TaskSpec{Owner: "ann"}, "ann", true},
+		"job without an owner":     {jobs.TaskSpec{}, "ann", true},
+		"workers serve all owners": {jobs.TaskSpec{Owner: "bob"}, "", true},
+		"another client's worker":  {jobs.TaskSpec{Owner: "bob"}, "ann", false},
+		"another kind":             {jobs.TaskSpec{Owner: "ann", Action: jobs.Action{Kind: "other"}}, "ann", false},
+		"another run's own job":    {jobs.TaskSpec{Owner: "ann", Tags: jobs.Tags{Run: "r"}, Worker: "run-host"}, "ann", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := start(t)
 			held := c.held
 			held.ID, held.TTL = jobs.ID{1}, time.Hour
 			held.Worker, held.Action.Kind = cmp.Or(held.Worker, "good"), cmp.Or(held.Action.Kind, "k")
-			busy, err := f.Submit(t.Context(), []jobs.Order{held}, jobs.AckDefault)
+			busy, err := f.Submit(t.Context(), []jobs.TaskSpec{held}, jobs.AckDefault)
 			jobstest.Check(t, err)
-			f.order(jobs.Order{ID: jobs.ID{2}, Owner: "ann", Retries: 1})
+			f.order(jobs.TaskSpec{ID: jobs.ID{2}, Owner: "ann", Retries: 1})
 			f.mustEnd(f.ask("bad", time.Hour), "no module")
 			f.close()
 			f.open(false)
@@ -220,7 +220,7 @@ func (f *fixture) poll(worker, kind string) <-chan *jobs.TaskLease {
 
 func TestLease_groupRetryDoesNotWaitForAWorkerThatCannotStartIt(t *testing.T) {
 	occupy := func(f *fixture) {
-		f.order(jobs.Order{ID: jobs.ID{1}})
+		f.order(jobs.TaskSpec{ID: jobs.ID{1}})
 		f.ask("other", time.Hour)
 	}
 	for name, addOther := range map[string]func(f *fixture){
@@ -244,7 +244,7 @@ func TestLease_groupRetryDoesNotWaitForAWorkerThatCannotStartIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := start(t)
 			addOther(f)
-			f.order(jobs.Order{ID: jobs.ID{2}, Retries: 1, Group: jobs.Group{Key: "g"}, Tags: jobs.Tags{Run: "r"}})
+			f.order(jobs.TaskSpec{ID: jobs.ID{2}, Retries: 1, Group: jobs.Group{Key: "g"}, Tags: jobs.Tags{Run: "r"}})
 			f.mustEnd(f.ask("own", time.Hour), "timeout")
 			f.advance(2 * time.Second) // the retry delay
 			if f.ask("own", time.Hour) == nil {
@@ -256,7 +256,7 @@ func TestLease_groupRetryDoesNotWaitForAWorkerThatCannotStartIt(t *testing.T) {
 
 func TestLease_groupRetryGoesToAnotherIdleWorker(t *testing.T) {
 	f := start(t)
-	f.order(jobs.Order{ID: jobs.ID{1}, Retries: 1, Group: jobs.Group{Key: "g"}})
+	f.order(jobs.TaskSpec{ID: jobs.ID{1}, Retries: 1, Group: jobs.Group{Key: "g"}})
 	f.mustEnd(f.ask("own", time.Hour), "no module")
 	own := f.poll("own", "k") // first in line
 	other := f.poll("other", "k")

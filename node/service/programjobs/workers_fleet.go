@@ -43,8 +43,8 @@ type vacancy struct {
 	until    time.Time
 }
 
-// failureStreak counts a worker's failures since its last success.
-type failureStreak struct {
+// fleetFailures counts a worker's failures since its last success.
+type fleetFailures struct {
 	count  int
 	lastAt time.Time
 }
@@ -74,7 +74,7 @@ func (ws *Workers) recordFleetAttempt(try *jobs.Try, now time.Time) {
 		return
 	}
 	count := ws.streaks[try.Worker].count + 1
-	ws.streaks[try.Worker] = failureStreak{count, now}
+	ws.streaks[try.Worker] = fleetFailures{count, now}
 	if count == maxFailureStreak {
 		ws.order = nil
 	}
@@ -85,7 +85,7 @@ func (ws *Workers) recordFleetAttempt(try *jobs.Try, now time.Time) {
 func (ws *Workers) vacantWorkers(now time.Time) map[string][]string {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	maps.DeleteFunc(ws.streaks, func(_ string, s failureStreak) bool { return now.Sub(s.lastAt).Abs() > recordTTL })
+	maps.DeleteFunc(ws.streaks, func(_ string, s fleetFailures) bool { return now.Sub(s.lastAt).Abs() > recordTTL })
 	maps.DeleteFunc(ws.vacancies, func(_ fleetKey, v vacancy) bool { return v.requests == 0 && now.After(v.until) })
 	pools := map[string][]string{}
 	for key := range ws.vacancies {

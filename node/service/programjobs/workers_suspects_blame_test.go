@@ -24,7 +24,7 @@ func TestLease_onlyTheJobThatCrashesItsWorkerFails(t *testing.T) {
 			f := start(t)
 			culprit := jobs.ID{2}
 			for i := range byte(4) {
-				f.order(jobs.Order{ID: jobs.ID{i + 1}, Retries: 2, Needs: needs})
+				f.order(jobs.TaskSpec{ID: jobs.ID{i + 1}, Retries: 2, Needs: needs})
 			}
 			for restart := range 12 {
 				worker := fmt.Sprint("w", restart)
@@ -90,7 +90,7 @@ func TestLease_outageSetsNoWorkerAside(t *testing.T) {
 	f.mustEnd(f.ask("other", time.Hour), "")
 	var leases []*jobs.TaskLease
 	for i := range byte(5) {
-		f.order(jobs.Order{ID: jobs.ID{i + 1}, Retries: 1})
+		f.order(jobs.TaskSpec{ID: jobs.ID{i + 1}, Retries: 1})
 		leases = append(leases, f.ask("unlucky", time.Hour))
 	}
 	for _, l := range leases {

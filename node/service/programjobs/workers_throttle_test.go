@@ -14,7 +14,7 @@ import (
 func startThrottled(t *testing.T, failure jobs.TaskReport) (*fixture, *jobs.TaskLease) {
 	f := start(t)
 	for i := range byte(20) {
-		f.order(jobs.Order{ID: jobs.ID{i + 1}, Retries: 2})
+		f.order(jobs.TaskSpec{ID: jobs.ID{i + 1}, Retries: 2})
 	}
 	f.ask("good", time.Hour)
 	earlier := f.ask("bad", time.Hour)
@@ -106,7 +106,7 @@ func TestThrottle_noRetryWaitsForAThrottledWorker(t *testing.T) {
 	f.setAside("bad", "good")
 	defer f.HoldRequest("bad", "")()
 
-	f.order(jobs.Order{ID: jobs.ID{1}, Retries: 2})
+	f.order(jobs.TaskSpec{ID: jobs.ID{1}, Retries: 2})
 	f.mustEnd(f.ask("good", time.Hour), "flaky")
 	f.advance(2 * time.Second)
 	f.want("leases of the retry", len(f.askMany("good", time.Hour)), 1)

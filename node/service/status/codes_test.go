@@ -102,8 +102,8 @@ func TestForecastKinds_correctsAnIdleHashQueueWhileThePeerIsDown(t *testing.T) {
 // An explanation has no codes. The dashboard hides two of these sentences, and run adds a hint to the third.
 func TestExplain_sentencesStayForTheDashboardAndRun(t *testing.T) {
 	f := newFixture(t)
-	delayed := jobs.Order{ID: jobs.ID{99}, Action: jobs.Action{Kind: "gzip"}, RunAt: f.now.Add(day)}
-	jobstest.Must(f.tasks.Dispatcher.Submit(t.Context(), []jobs.Order{delayed}, jobs.AckDefault))
+	delayed := jobs.TaskSpec{ID: jobs.ID{99}, Action: jobs.Action{Kind: "gzip"}, RunAt: f.now.Add(day)}
+	jobstest.Must(f.tasks.Dispatcher.Submit(t.Context(), []jobs.TaskSpec{delayed}, jobs.AckDefault))
 	f.expect(delayed.ID, "\nTo run the job now: ")
 
 	id := f.submit("gzip", jobs.Needs{})

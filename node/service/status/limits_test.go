@@ -13,7 +13,7 @@ func limited(t *testing.T, limit jobs.KindLimit) (f *fixture, last jobs.ID) {
 	f = newFixture(t)
 	f.lease("idle")
 	for range 12 {
-		last = f.order(jobs.Order{})
+		last = f.order(jobs.TaskSpec{})
 	}
 	f.finish(f.lease("w"), "")
 	f.lease("w")
@@ -59,7 +59,7 @@ func TestExplain_fairKindCountsOnlyTheLabelAndEstimatesNoWait(t *testing.T) {
 		"1 of 1 allowed gzip jobs are running.": {Fair: true, Concurrency: 1},
 	} {
 		f, last := limited(t, limit)
-		other := f.order(jobs.Order{Tags: jobs.Tags{Label: "other"}})
+		other := f.order(jobs.TaskSpec{Tags: jobs.Tags{Label: "other"}})
 		jobstest.Must(0, f.store.TaskTable.SortFair(t.Context()))
 		f.expect(last, want, "Queued behind 9 jobs with its label or a higher priority; the labels of gzip take turns.")
 		f.expect(other, want, "Next of its label")

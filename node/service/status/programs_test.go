@@ -16,10 +16,10 @@ import (
 	"workmanager/web/api"
 )
 
-func (f *fixture) order(o jobs.Order) jobs.ID {
+func (f *fixture) order(o jobs.TaskSpec) jobs.ID {
 	f.lastID++
 	o.ID, o.Action.Kind = jobs.ID{f.lastID}, cmp.Or(o.Action.Kind, "gzip")
-	out := jobstest.Must(f.tasks.Dispatcher.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault))[0]
+	out := jobstest.Must(f.tasks.Dispatcher.Submit(f.t.Context(), []jobs.TaskSpec{o}, jobs.AckDefault))[0]
 	jobstest.Must(0, out.Err)
 	return out.Job.ID
 }
@@ -60,7 +60,7 @@ func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
 				lease() // the worker is now present
 				for _, owner := range []string{"", "alice"} {
 					for _, n := range needs {
-						id := f.order(jobs.Order{Owner: owner, Needs: n})
+						id := f.order(jobs.TaskSpec{Owner: owner, Needs: n})
 						k := f.status().Kinds[0]
 						if got := lease(); got != (k.Unserved == 0) || got != (k.Workers == 1) {
 							t.Errorf("job of %q with %+v: leased %v, but the status is %+v", owner, n, got, k)
@@ -76,10 +76,10 @@ func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
 func TestStatus_workerOfAnotherClientDoesNotHideWaitingJobs(t *testing.T) {
 	f := newFixture(t)
 	f.cfg.OtherOwners = f.tasks.Workers.OtherOwners
-	id := f.order(jobs.Order{Owner: "alice"})
-	f.order(jobs.Order{})
+	id := f.order(jobs.TaskSpec{Owner: "alice"})
+	f.order(jobs.TaskSpec{})
 	for range 3 {
-		f.order(jobs.Order{Owner: "bob"})
+		f.order(jobs.TaskSpec{Owner: "bob"})
 	}
 	jobstest.Must(f.tasks.Dispatcher.Lease(f.asClient("bob"), jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute}))
 	st := f.status()
@@ -102,9 +102,9 @@ func TestStatus_namesWorkerBeforeItsFirstJob(t *testing.T) {
 
 func TestStatus_hungJobIsOverdue(t *testing.T) {
 	f := newFixture(t)
-	f.order(jobs.Order{})
+	f.order(jobs.TaskSpec{})
 	f.finish(f.lease("w"), "")
-	id := f.order(jobs.Order{})
+	id := f.order(jobs.TaskSpec{})
 	f.lease("w")
 	wantText(t, f.status().Forecast.Text, "1 gzip job left, about 4 s")
 	f.now = f.now.Add(20 * time.Second)
@@ -119,9 +119,9 @@ func TestStatus_hungJobIsOverdue(t *testing.T) {
 
 func TestStatus_jobWithProgressIsNotOverdue(t *testing.T) {
 	f := newFixture(t)
-	f.order(jobs.Order{})
+	f.order(jobs.TaskSpec{})
 	f.finish(f.lease("w"), "")
-	id := f.order(jobs.Order{})
+	id := f.order(jobs.TaskSpec{})
 	jobstest.Must(f.tasks.Dispatcher.Renew(t.Context(), f.lease("w").Ticket, time.Hour, 0.5))
 	f.now = f.now.Add(20 * time.Second)
 	if k := f.status().Kinds[0]; k.Overdue != 0 || k.LeftSecs != 20 {
@@ -133,10 +133,10 @@ func TestStatus_jobWithProgressIsNotOverdue(t *testing.T) {
 
 func TestStatus_delayedJobsAreNotDue(t *testing.T) {
 	f := newFixture(t)
-	f.order(jobs.Order{})
+	f.order(jobs.TaskSpec{})
 	l := f.lease("w")
 	jobstest.Must(f.tasks.Dispatcher.Report(t.Context(), []jobs.TaskReport{{Ticket: l.Ticket, Back: true, RetryAfter: 4 * time.Hour}}))
-	scheduled := f.order(jobs.Order{RunAt: f.now.Add(5 * time.Hour)})
+	scheduled := f.order(jobs.TaskSpec{RunAt: f.now.Add(5 * time.Hour)})
 	f.now = f.now.Add(2 * time.Hour) // the worker is gone
 	st := f.status()
 	if st.AllKinds.Delayed != 2 || st.AllKinds.Unserved != 0 || st.OldestQueuedAt != nil || st.Forecast.State != api.ForecastIdle {
@@ -149,7 +149,7 @@ func TestStatus_delayedJobsAreNotDue(t *testing.T) {
 
 func TestExplain_givesTimeLeftBeforeEnforcedTimeout(t *testing.T) {
 	f := newFixture(t)
-	id := f.order(jobs.Order{Needs: jobs.Needs{Timeout: 10 * time.Minute}})
+	id := f.order(jobs.TaskSpec{Needs: jobs.Needs{Timeout: 10 * time.Minute}})
 	q := jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Minute, EnforceTimeout: true}
 	jobstest.Must(f.store.Leases.LeaseTask(t.Context(), q, func(jobs.ID, *jobs.Task) bool { return false }))
 	f.expect(id, "The attempt fails in 10 min")
@@ -158,9 +158,9 @@ func TestExplain_givesTimeLeftBeforeEnforcedTimeout(t *testing.T) {
 func TestStatus_timeLeftFallsWhileAJobRunsAndIgnoresIdleWorkers(t *testing.T) {
 	f := newFixture(t)
 	f.lease("idle")
-	f.order(jobs.Order{})
+	f.order(jobs.TaskSpec{})
 	f.finish(f.lease("w"), "")
-	f.order(jobs.Order{})
+	f.order(jobs.TaskSpec{})
 	f.lease("w")
 	for _, want := range []float64{4, 3, 2, 1} {
 		if got := f.status().Kinds[0].LeftSecs; got != want {

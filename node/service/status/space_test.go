@@ -254,8 +254,8 @@ func TestStatus_warnsOfLimitsOnBlobs(t *testing.T) {
 		f := newFixtureWith(t, opt)
 		f.cfg.MaxContentBytes = tc.maxBytes
 		input := jobstest.Must(f.tasks.Blobs.Receive(t.Context(), strings.NewReader(strings.Repeat("x", 100_000))))
-		order := jobs.Order{ID: jobs.ID{1}, Owner: tc.owner, Action: jobs.Action{Kind: "gzip"}, Input: input}
-		jobstest.Check(t, jobstest.Must(f.tasks.Dispatcher.Submit(t.Context(), []jobs.Order{order}, jobs.AckDefault))[0].Err)
+		order := jobs.TaskSpec{ID: jobs.ID{1}, Owner: tc.owner, Action: jobs.Action{Kind: "gzip"}, Input: input}
+		jobstest.Check(t, jobstest.Must(f.tasks.Dispatcher.Submit(t.Context(), []jobs.TaskSpec{order}, jobs.AckDefault))[0].Err)
 		var got string
 		if w := jobstest.Must(f.Status(t.Context())).SpaceWarning; w != nil {
 			got = w.Problem + ": " + w.Advice
@@ -278,8 +278,8 @@ func TestStatus_filesBeyondTheirRoomNeedALargerDisk(t *testing.T) {
 	f := newFixtureWith(t, store.Options{StatDisk: statDisk, Limits: jobs.DefaultLimits()})
 	for _, letter := range []string{"a", "b", "c", "d"} {
 		input := jobstest.Must(f.tasks.Blobs.Receive(t.Context(), strings.NewReader(strings.Repeat(letter, 1<<20))))
-		order := jobs.Order{ID: jobs.ID{letter[0]}, Action: jobs.Action{Kind: "gzip"}, Input: input}
-		jobstest.Check(t, jobstest.Must(f.tasks.Dispatcher.Submit(t.Context(), []jobs.Order{order}, jobs.AckDefault))[0].Err)
+		order := jobs.TaskSpec{ID: jobs.ID{letter[0]}, Action: jobs.Action{Kind: "gzip"}, Input: input}
+		jobstest.Check(t, jobstest.Must(f.tasks.Dispatcher.Submit(t.Context(), []jobs.TaskSpec{order}, jobs.AckDefault))[0].Err)
 	}
 
 	isShrunk.Store(true)

@@ -45,8 +45,8 @@ func newFixtureWith(t *testing.T, opt store.Options) *fixture {
 
 func (f *fixture) submit(kind string, needs jobs.Needs) jobs.ID {
 	f.lastID++
-	o := jobs.Order{ID: jobs.ID{f.lastID}, Action: jobs.Action{Kind: kind}, Needs: needs, Retries: 1}
-	return jobstest.Must(f.tasks.Dispatcher.Submit(f.t.Context(), []jobs.Order{o}, jobs.AckDefault))[0].Job.ID
+	o := jobs.TaskSpec{ID: jobs.ID{f.lastID}, Action: jobs.Action{Kind: kind}, Needs: needs, Retries: 1}
+	return jobstest.Must(f.tasks.Dispatcher.Submit(f.t.Context(), []jobs.TaskSpec{o}, jobs.AckDefault))[0].Job.ID
 }
 
 // lease requests a gzip job for a worker with 2 cores and 1 GiB.
@@ -152,14 +152,14 @@ func TestStatus_pausedKindBesideOtherWorkHasNoAlarmAndNoEstimate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
 			if hasWorker {
-				f.order(jobs.Order{})
+				f.order(jobs.TaskSpec{})
 				f.finish(f.lease("w"), "")
 			}
-			f.order(jobs.Order{})
-			f.order(jobs.Order{})
+			f.order(jobs.TaskSpec{})
+			f.order(jobs.TaskSpec{})
 			jobstest.Must(f.tasks.Registrar.SetPause(t.Context(), jobs.Pause{ID: jobs.ID{99}, Kind: "gzip"}, true))
 
-			f.order(jobs.Order{Action: jobs.Action{Kind: "mail"}})
+			f.order(jobs.TaskSpec{Action: jobs.Action{Kind: "mail"}})
 			jobstest.Must(f.tasks.Dispatcher.Lease(t.Context(), jobs.LeaseQuery{Kind: "mail", Worker: "m", TTL: time.Minute}))
 
 			st := f.status()

@@ -82,7 +82,7 @@ func celeryMessage(taskID string) string { return fmt.Sprintf("%-900q", taskID) 
 
 // submit submits and leases count jobs.
 func (h *historyBuilder) submit(count int) []jobs.Outcome {
-	orders := make([]jobs.Order, count)
+	orders := make([]jobs.TaskSpec, count)
 	for i := range orders {
 		id, err := jobs.NewID(h.now.Add(time.Duration(i)*historyInterval), cryptorand.Reader)
 		if err != nil {
@@ -91,7 +91,7 @@ func (h *historyBuilder) submit(count int) []jobs.Outcome {
 		taskID := jobs.KeyID("", "", strconv.Itoa(h.rand.Int())).String() // in random order, like Celery's
 		input := h.upload(celeryMessage(taskID))
 		defer input.Release()
-		orders[i] = jobs.Order{
+		orders[i] = jobs.TaskSpec{
 			ID:     id,
 			Name:   taskID + " shop.tasks.send_receipt",
 			Tags:   jobs.Tags{Label: fmt.Sprint("tenant-", h.rand.IntN(historyLabels))},

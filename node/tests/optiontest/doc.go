@@ -3,7 +3,7 @@
 //
 // testdata/options.json has the examples. Each entry of "options" has:
 //
-//	field      the field of jobs.Order that the option sets, such as Needs.Timeout
+//	field      the field of jobs.TaskSpec that the option sets, such as Needs.Timeout
 //	json       the member of a JSON job
 //	value      a valid value other than the default, as JSON; a run_at of "+2h" is two hours from now
 //	with       other members that the option needs

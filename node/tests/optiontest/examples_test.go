@@ -124,7 +124,7 @@ func fieldAt(v reflect.Value, path string) reflect.Value {
 // fieldPaths returns the paths of the fields of a struct, down into the structs of package jobs.
 func fieldPaths(t reflect.Type) (paths []string) {
 	for _, f := range reflect.VisibleFields(t) {
-		if f.Type.Kind() != reflect.Struct || f.Type.PkgPath() != reflect.TypeFor[jobs.Order]().PkgPath() {
+		if f.Type.Kind() != reflect.Struct || f.Type.PkgPath() != reflect.TypeFor[jobs.TaskSpec]().PkgPath() {
 			paths = append(paths, f.Name)
 			continue
 		}
@@ -155,9 +155,9 @@ func TestOptions_everyFieldOfOrderIsKnown(t *testing.T) {
 	for _, e := range readExamples(t).Options {
 		known = append(known, e.Field)
 	}
-	for _, path := range fieldPaths(reflect.TypeFor[jobs.Order]()) {
+	for _, path := range fieldPaths(reflect.TypeFor[jobs.TaskSpec]()) {
 		if !slices.Contains(known, path) {
-			t.Errorf("jobs.Order.%s has no example in node/tests/optiontest/testdata/options.json", path)
+			t.Errorf("jobs.TaskSpec.%s has no example in node/tests/optiontest/testdata/options.json", path)
 		}
 	}
 }

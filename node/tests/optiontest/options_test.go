@@ -87,7 +87,7 @@ func (a arrival) checkJob(text string) {
 	}
 }
 
-// jobFields has the fields of a stored job under the paths that they have in jobs.Order.
+// jobFields has the fields of a stored job under the paths that they have in jobs.TaskSpec.
 type jobFields struct {
 	jobs.Task
 	Priority int
@@ -128,7 +128,7 @@ func (a arrival) checkBrief(id jobs.ID) {
 	with, err := a.pair.here.store().Replica.Version(a.t.Context(), id)
 	jobstest.Check(a.t, err)
 
-	var again jobs.Order
+	var again jobs.TaskSpec
 	fieldAt(reflect.ValueOf(&again).Elem(), a.Field).Set(fieldAt(reflect.ValueOf(*with.Brief), a.Field))
 	a.checkField("a job that is submitted again", *jobs.NewBrief(&again, nil), "NewBrief in jobs/brief.go")
 
@@ -150,7 +150,7 @@ func (a arrival) checkSchedule(name string) {
 		})
 		rows, err := n.store().Registry.CronRows(a.t.Context())
 		jobstest.Check(a.t, err)
-		var job jobs.Order
+		var job jobs.TaskSpec
 		for id, action := range rows {
 			s, err := cron.Decode(id, action)
 			jobstest.Check(a.t, err)

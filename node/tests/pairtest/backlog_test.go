@@ -169,8 +169,8 @@ func (b *backlog) submitAs(owner, kind string, inputBytes int) (jobs.ID, error) 
 	}
 	defer input.Release()
 
-	order := jobs.Order{ID: jobs.KeyID("", owner, fmt.Sprint(b.blobs)), Owner: owner, Action: jobs.Action{Kind: kind}, Input: input}
-	_, err = single(b.x.tasks.Dispatcher.Submit(b.ctx, []jobs.Order{order}, jobs.AckDefault))
+	order := jobs.TaskSpec{ID: jobs.KeyID("", owner, fmt.Sprint(b.blobs)), Owner: owner, Action: jobs.Action{Kind: kind}, Input: input}
+	_, err = single(b.x.tasks.Dispatcher.Submit(b.ctx, []jobs.TaskSpec{order}, jobs.AckDefault))
 	return order.ID, err
 }
 
@@ -265,12 +265,12 @@ func (b *backlog) submitNextStep(ctx context.Context, id jobs.ID, inputBytes int
 	}
 
 	ctx = space.WithPurpose(ctx, space.FollowUp)
-	order := jobs.Order{ID: nextStep(id), Owner: b.owner, Action: jobs.Action{Kind: backlogKind}}
+	order := jobs.TaskSpec{ID: nextStep(id), Owner: b.owner, Action: jobs.Action{Kind: backlogKind}}
 	b.stepsLeft.Store(order.ID, left-1)
 	for range 30 {
 		order.Input, err = b.x.tasks.Blobs.Receive(ctx, strings.NewReader(fmt.Sprintf("%-*s", inputBytes, order.ID)))
 		if err == nil {
-			_, err = single(b.x.tasks.Dispatcher.Submit(ctx, []jobs.Order{order}, jobs.AckDefault))
+			_, err = single(b.x.tasks.Dispatcher.Submit(ctx, []jobs.TaskSpec{order}, jobs.AckDefault))
 			order.Input.Release()
 		}
 		if err == nil {

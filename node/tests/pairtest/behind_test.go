@@ -60,13 +60,13 @@ func (n *virtualNode) submitBacklog(count int) error {
 		return err
 	}
 	defer input.Release()
-	batch := make([]jobs.Order, count)
+	batch := make([]jobs.TaskSpec, count)
 	for i := range batch {
 		id, err := jobs.NewID(time.Now(), rand.Reader)
 		if err != nil {
 			return err
 		}
-		batch[i] = jobs.Order{ID: id, Action: jobs.Action{Kind: "backlog"}, Input: input}
+		batch[i] = jobs.TaskSpec{ID: id, Action: jobs.Action{Kind: "backlog"}, Input: input}
 	}
 	_, err = single(n.tasks.Dispatcher.Submit(n.p.ctx, batch, jobs.AckLocal))
 	return err
@@ -117,12 +117,12 @@ func (n *virtualNode) requireNoLease(kind string, d time.Duration, why string) {
 	n.p.require(len(n.p.pollLeases(kind, 1, d, n)) == 0, "%s granted a lease, although %s", n, why)
 }
 
-func (n *virtualNode) isCancelled(o jobs.Order) bool {
+func (n *virtualNode) isCancelled(o jobs.TaskSpec) bool {
 	return n.row(&programJob{id: o.ID}).Rank == jobs.Cancelled
 }
 
 // submitHeldUnique submits a group in which a unique job is held behind a job that is leased at n.
-func (n *virtualNode) submitHeldUnique() (first jobs.Order, l jobs.TaskLease, held jobs.Order) {
+func (n *virtualNode) submitHeldUnique() (first jobs.TaskSpec, l jobs.TaskLease, held jobs.TaskSpec) {
 	group := n.p.newGroup()
 	first = n.p.member(group, jobs.Ordered)
 	held = n.p.member(group, jobs.Unique)
@@ -133,7 +133,7 @@ func (n *virtualNode) submitHeldUnique() (first jobs.Order, l jobs.TaskLease, he
 }
 
 // debounced returns a unique job that starts after a delay.
-func (p *virtualPair) debounced(group string, delay time.Duration) jobs.Order {
+func (p *virtualPair) debounced(group string, delay time.Duration) jobs.TaskSpec {
 	o := p.member(group, jobs.Unique)
 	o.RunAt = time.Now().Add(delay)
 	return o

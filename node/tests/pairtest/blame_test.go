@@ -108,8 +108,8 @@ func newWorkerPool(p *virtualPair) *workerPool {
 
 func (w *workerPool) run() {
 	for _, j := range w.work {
-		order := jobs.Order{ID: j.id, Retries: 10, Action: jobs.Action{Kind: poolKind}}
-		_, err := single(w.node().tasks.Dispatcher.Submit(w.ctx, []jobs.Order{order}, jobs.AckDefault))
+		order := jobs.TaskSpec{ID: j.id, Retries: 10, Action: jobs.Action{Kind: poolKind}}
+		_, err := single(w.node().tasks.Dispatcher.Submit(w.ctx, []jobs.TaskSpec{order}, jobs.AckDefault))
 		w.must(err)
 	}
 	deadline := time.Now().Add(20 * time.Minute)

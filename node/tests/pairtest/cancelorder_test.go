@@ -57,7 +57,7 @@ func TestPrograms_partlyReplicatedPurgeReleasesNoTarget(t *testing.T) {
 // submitHeld submits a group with one leased job and count held jobs, and returns their IDs, the oldest first.
 func (n *virtualNode) submitHeld(count int) (group string, ids []string) {
 	group = n.p.newGroup()
-	batch := make([]jobs.Order, 1+count)
+	batch := make([]jobs.TaskSpec, 1+count)
 	for i := range batch {
 		batch[i] = n.p.member(group, jobs.Ordered)
 		ids = append(ids, batch[i].ID.String())

@@ -15,12 +15,12 @@ func TestPrograms_labelsOfAFairKindTakeTurns(t *testing.T) { runScenarios(t, fai
 
 // submitLabelled submits count jobs of each label, one label after the other.
 func (n *virtualNode) submitLabelled(kind string, count int, labels ...string) {
-	var batch []jobs.Order
+	var batch []jobs.TaskSpec
 	for _, label := range labels {
 		for range count {
 			n.p.blobs++
 			id := jobs.KeyID("", kind, fmt.Sprint(n.p.blobs))
-			batch = append(batch, jobs.Order{ID: id, Action: jobs.Action{Kind: kind}, Tags: jobs.Tags{Label: label}})
+			batch = append(batch, jobs.TaskSpec{ID: id, Action: jobs.Action{Kind: kind}, Tags: jobs.Tags{Label: label}})
 		}
 	}
 	_, err := n.tasks.Dispatcher.Submit(n.p.ctx, batch, jobs.AckDefault)

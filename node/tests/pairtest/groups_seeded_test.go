@@ -59,7 +59,7 @@ type groupWalk struct {
 
 // groupMember is the clients' record of a job of a group.
 type groupMember struct {
-	jobs.Order
+	jobs.TaskSpec
 	output    *programJob
 	at        *virtualNode
 	isOnBoth  bool
@@ -121,24 +121,24 @@ func (w *groupWalk) delayFirstInput(n *virtualNode) {
 }
 
 func (w *groupWalk) submit(n *virtualNode, key string, firstInput int) {
-	batch := make([]jobs.Order, 1+w.rng.IntN(3))
+	batch := make([]jobs.TaskSpec, 1+w.rng.IntN(3))
 	for i := range batch {
 		batch[i] = w.newMember(key)
 	}
 	w.submitBatch(n, firstInput, batch...)
 }
 
-func (w *groupWalk) newMember(key string) jobs.Order {
+func (w *groupWalk) newMember(key string) jobs.TaskSpec {
 	o := w.member(w.kind, pick(w.rng, jobs.Ordered, jobs.Ordered, jobs.Ordered, jobs.Unique, jobs.Unique, jobs.Parallel))
 	o.Group.Key = key
 	o.Priority = w.rng.IntN(3)
 	return o
 }
 
-func (w *groupWalk) submitBatch(n *virtualNode, firstInput int, batch ...jobs.Order) {
+func (w *groupWalk) submitBatch(n *virtualNode, firstInput int, batch ...jobs.TaskSpec) {
 	for i, out := range n.submitMembers(firstInput, batch...) {
 		output := w.newOutput(batch[i], pick(w.rng, smallBlob, mediumBlob, largeBlob))
-		w.members = append(w.members, &groupMember{Order: batch[i], output: output, at: n, isOnBoth: out.Durability.Both, notBefore: batch[i].RunAt})
+		w.members = append(w.members, &groupMember{TaskSpec: batch[i], output: output, at: n, isOnBoth: out.Durability.Both, notBefore: batch[i].RunAt})
 	}
 }
 
@@ -321,7 +321,7 @@ func (w *groupWalk) checkTurn(n *virtualNode, m *groupMember, earlier []*groupMe
 		isKnown := e.isOnBoth || e.at == m.at && !e.mayBeLate
 		mayBeDelayed := !e.RunAt.IsZero() && e.Group.IsOrdered() // it holds nothing until it is due
 		if e.Group.Key == m.Group.Key && isKnown && !e.isEnded && !mayBeDelayed {
-			w.require(n.isCancelled(e.Order) || e.Group.Mode == jobs.Unique && !e.isOnBoth, "%s runs before %s", m.ID, e.ID)
+			w.require(n.isCancelled(e.TaskSpec) || e.Group.Mode == jobs.Unique && !e.isOnBoth, "%s runs before %s", m.ID, e.ID)
 		}
 	}
 }

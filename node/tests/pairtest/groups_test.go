@@ -30,14 +30,14 @@ func (p *virtualPair) newGroup() string {
 }
 
 // member returns the submission of a new job of a group.
-func (p *virtualPair) member(group string, mode jobs.GroupMode) jobs.Order {
+func (p *virtualPair) member(group string, mode jobs.GroupMode) jobs.TaskSpec {
 	p.blobs++
 	id := jobs.KeyID("", group, fmt.Sprint(p.blobs))
-	return jobs.Order{ID: id, Action: jobs.Action{Kind: group}, Group: jobs.Group{Key: group, Mode: mode}}
+	return jobs.TaskSpec{ID: id, Action: jobs.Action{Kind: group}, Group: jobs.Group{Key: group, Mode: mode}}
 }
 
 // submitMembers submits a batch, whose first job gets an input of the given size.
-func (n *virtualNode) submitMembers(firstInput int, batch ...jobs.Order) []jobs.Outcome {
+func (n *virtualNode) submitMembers(firstInput int, batch ...jobs.TaskSpec) []jobs.Outcome {
 	first := &programJob{id: batch[0].ID, kind: batch[0].Action.Kind, input: n.p.newBlob(firstInput)}
 	n.p.groupInputs = append(n.p.groupInputs, first)
 	input, err := n.tasks.Blobs.Receive(n.p.ctx, bytes.NewReader(first.input))
@@ -54,7 +54,7 @@ func (n *virtualNode) submitMembers(firstInput int, batch ...jobs.Order) []jobs.
 }
 
 // leaseNext requires that a worker which waits at n gets the job within the time.
-func (n *virtualNode) leaseNext(want jobs.Order, within time.Duration) jobs.TaskLease {
+func (n *virtualNode) leaseNext(want jobs.TaskSpec, within time.Duration) jobs.TaskLease {
 	l, err := n.tasks.Dispatcher.Lease(n.p.ctx, jobs.LeaseQuery{Kind: want.Action.Kind, TTL: time.Hour, Wait: within})
 	n.p.must(err)
 	n.p.require(l != nil, "%s did not lease %s within %v", n, want.ID, within)
@@ -63,14 +63,14 @@ func (n *virtualNode) leaseNext(want jobs.Order, within time.Duration) jobs.Task
 }
 
 // runNext requires that the jobs run at n in order, each within a second.
-func (n *virtualNode) runNext(orders ...jobs.Order) {
+func (n *virtualNode) runNext(orders ...jobs.TaskSpec) {
 	for _, o := range orders {
 		n.p.must(n.succeed(n.leaseNext(o, time.Second)))
 	}
 }
 
 // newOutput returns an output for a job of a group.
-func (p *virtualPair) newOutput(o jobs.Order, size int) *programJob {
+func (p *virtualPair) newOutput(o jobs.TaskSpec, size int) *programJob {
 	j := &programJob{id: o.ID, kind: o.Action.Kind, output: p.newBlob(size)}
 	p.groupInputs = append(p.groupInputs, j)
 	return j
@@ -93,7 +93,7 @@ func (n *virtualNode) skewClock(offset time.Duration) {
 }
 
 // orderedPair returns a new group with two ordered jobs, without submitting them.
-func (p *virtualPair) orderedPair() (group string, first, second jobs.Order) {
+func (p *virtualPair) orderedPair() (group string, first, second jobs.TaskSpec) {
 	group = p.newGroup()
 	return group, p.member(group, jobs.Ordered), p.member(group, jobs.Ordered)
 }
@@ -122,14 +122,14 @@ var groupScenarios = []scenario{
 	{"a group waits for no timer, wherever its workers are", func(p *virtualPair) {
 		for _, at := range [][]*virtualNode{{p.x}, {p.y}, p.nodes()} {
 			group := p.newGroup()
-			var batch []jobs.Order
+			var batch []jobs.TaskSpec
 			for range 12 {
 				batch = append(batch, p.member(group, jobs.Ordered))
 			}
 			p.x.submitMembers(smallBlob, batch...)
 			start := time.Now()
 			started := p.drainGroup(group, len(batch), at)
-			p.require(slices.EqualFunc(started, batch, func(id jobs.ID, o jobs.Order) bool { return id == o.ID }), "the jobs ran as %v", started)
+			p.require(slices.EqualFunc(started, batch, func(id jobs.ID, o jobs.TaskSpec) bool { return id == o.ID }), "the jobs ran as %v", started)
 			// The network takes no time, but a refusal may cross the confirmation that ends its delay.
 			p.require(time.Since(start) < 12*5*time.Millisecond, "12 jobs took %v with workers at %v", time.Since(start), at)
 		}

@@ -15,7 +15,7 @@ func TestPrograms_jobSubmittedAtBothNodesIsHandedOffOnce(t *testing.T) {
 			n.blockResponses(feedRoute)
 		}
 		for _, n := range p.nodes() {
-			_, err := n.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}}}, jobs.AckLocal)
+			_, err := n.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{{ID: jobs.ID{1}, Action: jobs.Action{Kind: "k"}}}, jobs.AckLocal)
 			p.must(err)
 		}
 		p.settle()

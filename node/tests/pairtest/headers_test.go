@@ -32,7 +32,7 @@ func (n *virtualNode) resubmitWithHeaders(j *programJob, needs jobs.Needs) {
 	input, err := n.tasks.Blobs.Receive(n.p.ctx, bytes.NewReader(j.input))
 	n.p.must(err)
 	defer input.Release()
-	n.submitOrder(jobs.Order{ID: j.id, Action: jobs.Action{Kind: j.kind}, Input: input, Needs: needs, Headers: testHeaders})
+	n.submitOrder(jobs.TaskSpec{ID: j.id, Action: jobs.Action{Kind: j.kind}, Input: input, Needs: needs, Headers: testHeaders})
 	n.p.settle()
 }
 

@@ -112,8 +112,8 @@ func (w *historyWalk) record(id jobs.ID, name string) {
 
 func (w *historyWalk) submit(n *virtualNode, delay time.Duration) {
 	name := fmt.Sprint(historyKind, len(w.all))
-	o := jobs.Order{ID: jobs.KeyID("", "", name), Action: jobs.Action{Kind: historyKind}, RunAt: n.now().Add(delay)}
-	_, err := single(n.tasks.Dispatcher.Submit(w.ctx, []jobs.Order{o}, jobs.AckDefault))
+	o := jobs.TaskSpec{ID: jobs.KeyID("", "", name), Action: jobs.Action{Kind: historyKind}, RunAt: n.now().Add(delay)}
+	_, err := single(n.tasks.Dispatcher.Submit(w.ctx, []jobs.TaskSpec{o}, jobs.AckDefault))
 	w.logf("submit %s at %s, delayed by %v", name, n, delay)
 	w.must(err)
 	w.record(o.ID, name)

@@ -19,9 +19,9 @@ func TestPrograms_eitherHolderOfOneAttemptDeliversItsOutput(t *testing.T) {
 	t.Parallel()
 	if err := runVirtualPair(t, 1, func(p *virtualPair) {
 		program := registry.Program{ID: jobs.ID{0xff}, Name: "k", Version: "1", Command: []string{"cat"}}
-		registration, err := program.Order(nil)
+		registration, err := program.TaskSpec(nil)
 		p.must(err)
-		_, err = single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{registration}, jobs.AckDefault))
+		_, err = single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{registration}, jobs.AckDefault))
 		p.must(err)
 
 		leases := p.leaseAtBothNodes(9)
@@ -57,7 +57,7 @@ func workerAt(n *virtualNode) string { return fmt.Sprint("worker-", n) }
 // leaseAtBothNodes has a worker at each node lease the first attempt of new jobs, and returns each job's tickets.
 func (p *virtualPair) leaseAtBothNodes(count int) (leases []map[*virtualNode]string) {
 	for i := range count {
-		_, err := single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{{ID: jobs.ID{1, byte(i)}, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
+		_, err := single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{{ID: jobs.ID{1, byte(i)}, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
 		p.must(err)
 		leases = append(leases, map[*virtualNode]string{})
 	}

@@ -73,7 +73,7 @@ var lagScenarios = []scenario{
 		p.x.setMinutelyDueIn(leaseTTL)
 		abandoned, delayed := p.y.submitNew(), jobs.ID{1}
 		p.y.awaitLease(abandoned)
-		p.y.submitOrder(jobs.Order{ID: delayed, RunAt: time.Now().Add(10 * time.Second), Action: jobs.Action{Kind: "delayed"}})
+		p.y.submitOrder(jobs.TaskSpec{ID: delayed, RunAt: time.Now().Add(10 * time.Second), Action: jobs.Action{Kind: "delayed"}})
 		start := time.Now()
 		p.x.lagFeed(burstLag)
 		p.x.uplink.setRate(slowRate / 3)
@@ -109,8 +109,8 @@ func (n *virtualNode) setMinutelyDueIn(d time.Duration) {
 	n.putSchedule(minutelyKind, cron.Spec{Cron: "* * * * *", Zone: "UTC", Kind: minutelyKind})
 }
 
-func (n *virtualNode) submitOrder(o jobs.Order) {
-	_, err := single(n.tasks.Dispatcher.Submit(n.p.ctx, []jobs.Order{o}, jobs.AckDefault))
+func (n *virtualNode) submitOrder(o jobs.TaskSpec) {
+	_, err := single(n.tasks.Dispatcher.Submit(n.p.ctx, []jobs.TaskSpec{o}, jobs.AckDefault))
 	n.p.must(err)
 }
 
@@ -139,7 +139,7 @@ func TestPrograms_retryWaitsOnlyForALiveWorker(t *testing.T) {
 						}
 					})
 				}
-				p.x.submitOrder(jobs.Order{ID: jobs.ID{1}, Retries: 1, Action: jobs.Action{Kind: "k"}})
+				p.x.submitOrder(jobs.TaskSpec{ID: jobs.ID{1}, Retries: 1, Action: jobs.Action{Kind: "k"}})
 				poll(p.ctx, p.x, "failing")
 				first := <-leases
 

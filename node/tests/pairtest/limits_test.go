@@ -28,10 +28,10 @@ func (n *virtualNode) limitedKind(concurrency int, rate jobs.Rate, count int) (k
 	n.p.blobs++
 	kind = fmt.Sprint("limited", n.p.blobs)
 	n.setLimit(jobs.KindLimit{Kind: kind, Concurrency: concurrency, Rate: rate})
-	var batch []jobs.Order
+	var batch []jobs.TaskSpec
 	for i := range count {
 		ids = append(ids, jobs.KeyID("", kind, fmt.Sprint(i)))
-		batch = append(batch, jobs.Order{ID: ids[i], Action: jobs.Action{Kind: kind}})
+		batch = append(batch, jobs.TaskSpec{ID: ids[i], Action: jobs.Action{Kind: kind}})
 	}
 	_, err := n.tasks.Dispatcher.Submit(n.p.ctx, batch, jobs.AckDefault)
 	n.p.must(err)
@@ -92,8 +92,8 @@ func (p *virtualPair) work(kind string, d time.Duration) (starts []time.Time, pe
 
 func TestPrograms_servingClientUsesLeasesButReadsNoJobs(t *testing.T) {
 	runScenarios(t, []scenario{{name: "a client serves another owner's job", run: func(p *virtualPair) {
-		order := jobs.Order{ID: jobs.KeyID("", "", "mail"), Owner: "shop", Action: jobs.Action{Kind: "mail"}}
-		_, err := single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{order}, jobs.AckDefault))
+		order := jobs.TaskSpec{ID: jobs.KeyID("", "", "mail"), Owner: "shop", Action: jobs.Action{Kind: "mail"}}
+		_, err := single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{order}, jobs.AckDefault))
 		p.must(err)
 		ticket := p.x.leaseAll("mail", time.Hour, 1)[0].Ticket
 		mailer := rights.WithView(rights.WithOwner(p.ctx, "mailer"), "mailer")
@@ -162,8 +162,8 @@ var limitScenarios = []scenario{
 				n.leaseAll(kind, time.Hour, 0)
 				p.require(!n.peer.leaseOwn(&programJob{id: ids[6]}, "run"), "a submitter exceeded the limit")
 				p.settle()
-				own := jobs.Order{ID: jobs.KeyID("", kind, "own"), Action: jobs.Action{Kind: kind}, Worker: "run", TTL: time.Hour}
-				out, err := single(n.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{own}, jobs.AckDefault))
+				own := jobs.TaskSpec{ID: jobs.KeyID("", kind, "own"), Action: jobs.Action{Kind: kind}, Worker: "run", TTL: time.Hour}
+				out, err := single(n.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{own}, jobs.AckDefault))
 				p.require(err == nil && out.Ticket == "", "a submission exceeded the limit: %v", err)
 			}
 		}

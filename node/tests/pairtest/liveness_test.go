@@ -113,12 +113,12 @@ func (p *virtualPair) overload() (stop func()) {
 
 // checkLiveness requires leases with and without a group, when a fault begins and once the nodes have noticed it.
 func (p *virtualPair) checkLiveness(fault lastingFault, restarted []*virtualNode) {
-	var rounds [2][]jobs.Order
+	var rounds [2][]jobs.TaskSpec
 	for i := range rounds {
 		grouped := p.member(p.newGroup(), jobs.Ordered)
 		ungrouped := p.member(p.newGroup(), jobs.Ordered)
 		ungrouped.Group = jobs.Group{}
-		rounds[i] = []jobs.Order{grouped, ungrouped}
+		rounds[i] = []jobs.TaskSpec{grouped, ungrouped}
 		p.x.submitMembers(smallBlob, rounds[i]...)
 	}
 	fault.begin(p)
@@ -138,7 +138,7 @@ func (p *virtualPair) checkLiveness(fault lastingFault, restarted []*virtualNode
 }
 
 // requireLeases requires that workers at both nodes get all the jobs within livenessTimeout.
-func (p *virtualPair) requireLeases(orders []jobs.Order) {
+func (p *virtualPair) requireLeases(orders []jobs.TaskSpec) {
 	deadline := time.Now().Add(livenessTimeout)
 	for _, o := range orders {
 		leases := p.pollLeases(o.Action.Kind, 1, time.Until(deadline), p.nodes()...)

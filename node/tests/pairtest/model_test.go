@@ -78,7 +78,7 @@ func (n *virtualNode) submit(j *programJob) error {
 func (n *virtualNode) submitUpload(j *programJob, input jobs.Upload) error {
 	defer synctest.Wait()
 	defer input.Release()
-	out, err := single(n.tasks.Dispatcher.Submit(n.p.ctx, []jobs.Order{{ID: j.id, Action: jobs.Action{Kind: j.kind}, Input: input}}, jobs.AckDefault))
+	out, err := single(n.tasks.Dispatcher.Submit(n.p.ctx, []jobs.TaskSpec{{ID: j.id, Action: jobs.Action{Kind: j.kind}, Input: input}}, jobs.AckDefault))
 	n.p.logf("submit %s at %s: %+v, %v", j, n, out.Durability, err)
 	if err == nil {
 		j.isAccepted, j.isOnBoth = true, j.isOnBoth || out.Durability.Both

@@ -25,7 +25,7 @@ func (p *virtualPair) fillShare() *programJob {
 		j := p.newJob()
 		j.input = nil
 		j.output = p.newBlob(maxBlobBytes)
-		p.x.submitOrder(jobs.Order{ID: j.id, Owner: "ann", Action: jobs.Action{Kind: j.kind}})
+		p.x.submitOrder(jobs.TaskSpec{ID: j.id, Owner: "ann", Action: jobs.Action{Kind: j.kind}})
 		p.x.run(j)
 		p.sleep(100 * time.Millisecond)
 	}

@@ -77,12 +77,12 @@ func (c *placementCase) run(t *testing.T, p *virtualPair) {
 		p.settle()
 	}
 
-	submit := func(o jobs.Order) {
-		_, err := single(pick(p.rng, p.nodes()...).tasks.Dispatcher.Submit(p.ctx, []jobs.Order{o}, jobs.AckDefault))
+	submit := func(o jobs.TaskSpec) {
+		_, err := single(pick(p.rng, p.nodes()...).tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{o}, jobs.AckDefault))
 		p.must(err)
 	}
 	program := registry.Program{ID: jobs.ID{0xff}, Name: "k", Version: "1", Command: []string{"cat"}}
-	registration, err := program.Order(nil)
+	registration, err := program.TaskSpec(nil)
 	p.must(err)
 	submit(registration)
 
@@ -95,10 +95,10 @@ func (c *placementCase) run(t *testing.T, p *virtualPair) {
 		p.sleep(700 * time.Millisecond)
 	}
 	for i := range c.burst {
-		submit(jobs.Order{ID: jobs.ID{1, byte(i)}, Action: jobs.Action{Kind: "k"}})
+		submit(jobs.TaskSpec{ID: jobs.ID{1, byte(i)}, Action: jobs.Action{Kind: "k"}})
 	}
 	for i := range placedJobs {
-		submit(jobs.Order{ID: jobs.ID{2, byte(i)}, Action: jobs.Action{Kind: "k"}, Retries: c.retries})
+		submit(jobs.TaskSpec{ID: jobs.ID{2, byte(i)}, Action: jobs.Action{Kind: "k"}, Retries: c.retries})
 		p.sleep(c.gap)
 	}
 	p.sleep(c.duration + time.Second)

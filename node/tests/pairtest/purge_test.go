@@ -53,7 +53,7 @@ func runCountingScans(t *testing.T, scenario func(p *virtualPair, atX, atY *scan
 
 // submitMarked submits jobs whose distinct inputs repeat marker for at least size bytes.
 func (n *virtualNode) submitMarked(kind, marker string, count, size int) (ids []jobs.ID) {
-	batch := make([]jobs.Order, count)
+	batch := make([]jobs.TaskSpec, count)
 	for i := range batch {
 		text := fmt.Append(nil, marker, i, " ")
 		input, err := n.tasks.Blobs.Receive(n.p.ctx, bytes.NewReader(bytes.Repeat(text, 1+size/len(text))))
@@ -62,7 +62,7 @@ func (n *virtualNode) submitMarked(kind, marker string, count, size int) (ids []
 
 		id, err := jobs.NewID(time.Now(), rand.Reader)
 		n.p.must(err)
-		batch[i] = jobs.Order{ID: id, Action: jobs.Action{Kind: kind}, Input: input}
+		batch[i] = jobs.TaskSpec{ID: id, Action: jobs.Action{Kind: kind}, Input: input}
 		ids = append(ids, id)
 	}
 

@@ -60,10 +60,10 @@ func (n *virtualNode) addEndedJobs(count int, failure string) {
 	blob, err := n.store.Blobs.Upload(p.ctx, strings.NewReader("small"), maxBlobBytes)
 	p.must(err)
 	defer blob.Release()
-	orders := make([]jobs.Order, count)
+	orders := make([]jobs.TaskSpec, count)
 	for i := range orders {
 		id := jobs.KeyID("", "", fmt.Sprint(p.rng.Uint64()))
-		orders[i] = jobs.Order{ID: id, Owner: "ann", Action: jobs.Action{Kind: "old"}, Input: blob, Worker: "w", TTL: time.Minute}
+		orders[i] = jobs.TaskSpec{ID: id, Owner: "ann", Action: jobs.Action{Kind: "old"}, Input: blob, Worker: "w", TTL: time.Minute}
 	}
 	outcomes, err := n.store.TaskTable.Submit(p.ctx, orders)
 	p.must(err)

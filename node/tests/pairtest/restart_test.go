@@ -80,10 +80,10 @@ var restartScenarios = []scenario{
 		p.sleep(100 * time.Millisecond)
 
 		arbiter.blockResponses(feedRoute)
-		_, err := single(arbiter.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{first}, jobs.AckLocal))
+		_, err := single(arbiter.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{first}, jobs.AckLocal))
 		p.must(err)
 		p.sleep(time.Millisecond)
-		_, err = single(other.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{second}, jobs.AckLocal))
+		_, err = single(other.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{second}, jobs.AckLocal))
 		p.must(err)
 
 		// The arbiter is behind, and so agrees to the second job. The first one arrives before the claim is answered.
@@ -204,15 +204,15 @@ var restartScenarios = []scenario{
 		arbiter, other := p.arbiter()
 		j := p.newJob()
 		j.input = nil
-		order := jobs.Order{ID: j.id, Action: jobs.Action{Kind: j.kind}}
+		order := jobs.TaskSpec{ID: j.id, Action: jobs.Action{Kind: j.kind}}
 		leased := arbiter.leaseInBackground(j.kind)
 		wake := arbiter.holdCommit()
-		p.pending.Go(func() { _, _ = arbiter.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{order}, jobs.AckLocal) })
+		p.pending.Go(func() { _, _ = arbiter.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{order}, jobs.AckLocal) })
 		p.sleep(time.Millisecond)
 
 		p.pending.Go(func() { // the client repeats its submit at the peer
 			time.Sleep(500 * time.Millisecond)
-			_, _ = other.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{order}, jobs.AckLocal)
+			_, _ = other.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{order}, jobs.AckLocal)
 		})
 		p.supersedeDuringPause(j, leased, wake, false)
 	}, mutants: []string{mutant.RuleWithholdAfterPause}},

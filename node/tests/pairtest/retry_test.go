@@ -15,7 +15,7 @@ func TestPrograms_afterAFailoverLastRetryWaitsForABusyWorker(t *testing.T) {
 	for seed, heldOwner := range []string{"ann", "bob"} {
 		err := runVirtualPair(t, seed, func(p *virtualPair) {
 			submit := func(id byte, owner string) {
-				_, err := single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{{ID: jobs.ID{id}, Owner: owner, Retries: 1, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
+				_, err := single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{{ID: jobs.ID{id}, Owner: owner, Retries: 1, Action: jobs.Action{Kind: "k"}}}, jobs.AckDefault))
 				p.must(err)
 			}
 			ask := func(n *virtualNode, worker string) *jobs.TaskLease {
@@ -53,7 +53,7 @@ func TestPrograms_bothNodesReserveAndExplainALastRetry(t *testing.T) {
 			return l
 		}
 		for _, id := range []jobs.ID{{1}, {2}} {
-			_, err := single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.Order{{ID: id, Action: jobs.Action{Kind: "k"}, Retries: 1}}, jobs.AckDefault))
+			_, err := single(p.x.tasks.Dispatcher.Submit(p.ctx, []jobs.TaskSpec{{ID: id, Action: jobs.Action{Kind: "k"}, Retries: 1}}, jobs.AckDefault))
 			p.must(err)
 		}
 		ask(p.x, "busy")

@@ -507,14 +507,14 @@ func quarantineRequest(do, opposite string) func(*virtualPair) behindRequest {
 }
 
 // newOrder returns a job of a new kind, which the model does not track.
-func (p *virtualPair) newOrder() jobs.Order {
+func (p *virtualPair) newOrder() jobs.TaskSpec {
 	p.blobs++
 	kind := fmt.Sprint("kind", p.blobs)
-	return jobs.Order{ID: jobs.KeyID("", "", kind), Action: jobs.Action{Kind: kind}}
+	return jobs.TaskSpec{ID: jobs.KeyID("", "", kind), Action: jobs.Action{Kind: kind}}
 }
 
-func (n *virtualNode) enqueueOrder(o jobs.Order) jobs.Job {
-	out, err := single(n.tasks.Dispatcher.Submit(n.p.ctx, []jobs.Order{o}, jobs.AckDefault))
+func (n *virtualNode) enqueueOrder(o jobs.TaskSpec) jobs.Job {
+	out, err := single(n.tasks.Dispatcher.Submit(n.p.ctx, []jobs.TaskSpec{o}, jobs.AckDefault))
 	n.p.must(err)
 	return out.Job
 }

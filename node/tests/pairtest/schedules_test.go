@@ -212,9 +212,9 @@ func (p *virtualPair) requireSlotLabels(want string) {
 // submitLargeRows adds about 4 KB to the feed for each job.
 func (n *virtualNode) submitLargeRows(count int) {
 	action := jobs.Action{Kind: "backlog", Args: []jobs.Arg{jobs.Arg(strings.Repeat("x", 4000))}}
-	batch := make([]jobs.Order, count)
+	batch := make([]jobs.TaskSpec, count)
 	for i := range batch {
-		batch[i] = jobs.Order{ID: jobs.KeyID("", "backlog", fmt.Sprint(i)), Action: action}
+		batch[i] = jobs.TaskSpec{ID: jobs.KeyID("", "backlog", fmt.Sprint(i)), Action: action}
 	}
 	_, err := n.tasks.Dispatcher.Submit(n.p.ctx, batch, jobs.AckDefault)
 	n.p.must(err)

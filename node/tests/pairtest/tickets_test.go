@@ -45,8 +45,8 @@ func (n *virtualNode) submitCopy(key string, input []byte) error {
 		return err
 	}
 	defer upload.Release()
-	order := jobs.Order{ID: jobs.KeyID("", "", key), Action: jobs.Action{Kind: key}, Input: upload, Retries: 1, Needs: jobs.Needs{Timeout: attemptTimeout}}
-	_, err = single(n.tasks.Dispatcher.Submit(n.p.ctx, []jobs.Order{order}, jobs.AckDefault))
+	order := jobs.TaskSpec{ID: jobs.KeyID("", "", key), Action: jobs.Action{Kind: key}, Input: upload, Retries: 1, Needs: jobs.Needs{Timeout: attemptTimeout}}
+	_, err = single(n.tasks.Dispatcher.Submit(n.p.ctx, []jobs.TaskSpec{order}, jobs.AckDefault))
 	n.p.logf("submit %s with input %s at %s: %v", key, input, n, err)
 	return err
 }

@@ -341,7 +341,7 @@ func (s *memStore) upload(b []byte, _ space.Purpose) (jobs.Upload, error) {
 }
 
 // Submit commits program jobs. Their blobs must have been uploaded, and not yet released.
-func (s *memStore) Submit(_ context.Context, batch []jobs.Order) ([]jobs.Outcome, error) {
+func (s *memStore) Submit(_ context.Context, batch []jobs.TaskSpec) ([]jobs.Outcome, error) {
 	out := make([]jobs.Outcome, len(batch))
 	err := s.commit(func() {
 		for i := range batch {
@@ -352,12 +352,12 @@ func (s *memStore) Submit(_ context.Context, batch []jobs.Order) ([]jobs.Outcome
 	return out, err
 }
 
-func (s *memStore) submit(o *jobs.Order) jobs.Outcome {
-	j, action, err := o.Job()
+func (s *memStore) submit(spec *jobs.TaskSpec) jobs.Outcome {
+	j, action, err := spec.Job()
 	if err != nil {
 		return jobs.Outcome{Err: err}
 	}
-	brief := jobs.NewBrief(o, action)
+	brief := jobs.NewBrief(spec, action)
 	if err := brief.Read(); err != nil {
 		return jobs.Outcome{Err: err}
 	}

@@ -42,7 +42,7 @@ type programWorld struct {
 // programJob records what clients were told about a job, for comparison with the nodes.
 type programJob struct {
 	id       jobs.ID
-	order    jobs.Order
+	spec     jobs.TaskSpec
 	inputs   [][]byte       // input and attachments
 	unique   [][]byte       // blobs unique to this job: two valid outputs and one input
 	ticket   string         // the token of the latest lease

@@ -46,14 +46,14 @@ func (w *programWorld) submit(n *programNode) {
 			j.inputs = append(j.inputs, part)
 		}
 
-		j.order = jobs.Order{ID: j.id, Action: jobs.Action{Kind: "k", Args: []jobs.Arg{jobs.Arg(fmt.Sprint(len(w.jobs)))}}}
-		w.schedule(&j.order, n.now())
-		w.joinGroup(&j.order)
+		j.spec = jobs.TaskSpec{ID: j.id, Action: jobs.Action{Kind: "k", Args: []jobs.Arg{jobs.Arg(fmt.Sprint(len(w.jobs)))}}}
+		w.schedule(&j.spec, n.now())
+		w.joinGroup(&j.spec)
 		w.jobs = append(w.jobs, j)
 	}
 
-	o, starts := j.order, n.starts
-	o.Files = nil
+	spec, starts := j.spec, n.starts
+	spec.Files = nil
 	var held []jobs.Upload
 	w.uploading = j
 	defer func() {
@@ -70,9 +70,9 @@ func (w *programWorld) submit(n *programNode) {
 		}
 		held = append(held, u)
 		if i == 0 {
-			o.Input = u
+			spec.Input = u
 		} else {
-			o.Files = append(o.Files, jobs.OrderFile{Path: fmt.Sprint("f", i), Upload: u})
+			spec.Files = append(spec.Files, jobs.TaskSpecFile{Path: fmt.Sprint("f", i), Upload: u})
 		}
 		if w.chance(0.1) { // a slow upload, interleaved with other events
 			w.tick(stepMicros)
@@ -84,7 +84,7 @@ func (w *programWorld) submit(n *programNode) {
 
 	w.stats.Enqueued++
 	n.write(j, false, func() (jobs.Outcome, error) {
-		out, err := n.rows.Submit(ctx, []jobs.Order{o})
+		out, err := n.rows.Submit(ctx, []jobs.TaskSpec{spec})
 		if jobs.CodeOf(err) == jobs.CodeConflict { // SQLite's store refuses the key of a purged job
 			return jobs.Outcome{Err: err}, nil
 		}

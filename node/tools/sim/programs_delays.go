@@ -19,12 +19,12 @@ type requestedDelay struct {
 }
 
 // schedule gives some new jobs a start time within the next three seconds, and some a backoff between retries.
-func (w *programWorld) schedule(o *jobs.Order, now time.Time) {
+func (w *programWorld) schedule(spec *jobs.TaskSpec, now time.Time) {
 	if w.delayRNG.IntN(4) == 0 {
-		o.RunAt = now.Add(time.Duration(w.delayRNG.IntN(3000)) * time.Millisecond)
+		spec.RunAt = now.Add(time.Duration(w.delayRNG.IntN(3000)) * time.Millisecond)
 	}
 	if w.delayRNG.IntN(4) == 0 {
-		o.Retries, o.MaxBackoff = 3, 2*time.Second
+		spec.Retries, spec.MaxBackoff = 3, 2*time.Second
 	}
 }
 
@@ -86,8 +86,8 @@ func (w *programWorld) leaseAndDelay(n *programNode, s *fileProgramStore) {
 	}
 
 	j, now := w.job(l.Job.ID), n.now()
-	if now.Before(j.order.RunAt) {
-		w.violate("delay", j, "%v leased the job %v before its start", n, j.order.RunAt.Sub(now))
+	if now.Before(j.spec.RunAt) {
+		w.violate("delay", j, "%v leased the job %v before its start", n, j.spec.RunAt.Sub(now))
 	}
 	p := j.delay
 	hasSameDelay := p.attempt == before.Attempt && p.revision == before.Revision && p.node == before.By

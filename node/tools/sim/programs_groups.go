@@ -15,20 +15,20 @@ import (
 
 // joinGroup puts some new jobs in a group. A unique job has a fixed Place, like the job of a cron slot, because it may be
 // submitted again to either node.
-func (w *programWorld) joinGroup(o *jobs.Order) {
+func (w *programWorld) joinGroup(spec *jobs.TaskSpec) {
 	if !w.cfg.SQLite || w.groupRNG.IntN(3) > 0 {
 		return
 	}
 	w.stats.Grouped++
 	switch w.groupRNG.IntN(8) {
 	case 0, 1:
-		o.Group = jobs.Group{Key: "cron", Mode: jobs.Unique, Place: 1 + w.t}
+		spec.Group = jobs.Group{Key: "cron", Mode: jobs.Unique, Place: 1 + w.t}
 	case 2:
-		o.Group = jobs.Group{Key: "fan-out", Mode: jobs.Parallel}
+		spec.Group = jobs.Group{Key: "fan-out", Mode: jobs.Parallel}
 	case 3:
-		o.Group = jobs.Group{Key: "fan-out"}
+		spec.Group = jobs.Group{Key: "fan-out"}
 	default:
-		o.Group = jobs.Group{Key: "ordered"}
+		spec.Group = jobs.Group{Key: "ordered"}
 	}
 }
 
@@ -59,7 +59,7 @@ type member struct {
 // members returns a node's open jobs of all groups, sorted by Group.Place.
 func (w *programWorld) members(n *programNode, s *fileProgramStore) (open []member) {
 	for _, j := range w.jobs {
-		if r := n.row(j.id); j.order.Group.Key == "" || r == nil || r.Job.Ended() {
+		if r := n.row(j.id); j.spec.Group.Key == "" || r == nil || r.Job.Ended() {
 			continue
 		}
 		t, _, err := s.Task(ctx, j.id)

@@ -23,7 +23,7 @@ import (
 type programStore interface {
 	peersync.Store
 	peersync.Contents
-	Submit(ctx context.Context, batch []jobs.Order) ([]jobs.Outcome, error)
+	Submit(ctx context.Context, batch []jobs.TaskSpec) ([]jobs.Outcome, error)
 	Record(ctx context.Context, facts []store.Fact) ([]store.Effect, error)
 	KeepInputs(ctx context.Context, id jobs.ID, inputs []jobs.Upload) error
 	Results(ctx context.Context, q jobs.ResultsQuery) (jobs.Results, error)

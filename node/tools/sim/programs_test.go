@@ -34,7 +34,7 @@ func TestResults_restoredOutputIsNotSkipped(t *testing.T) {
 			n.start()
 			defer func() { n.disk.drop() }()
 			must(n.rows.SetPeer(ctx, "b", "", ""))
-			_, err := n.rows.Submit(ctx, []jobs.Order{{ID: id, Action: jobs.Action{Kind: "k"}}})
+			_, err := n.rows.Submit(ctx, []jobs.TaskSpec{{ID: id, Action: jobs.Action{Kind: "k"}}})
 			must(err)
 			output, err := n.rows.upload(bytes.Repeat([]byte("x"), blobstore.SmallBytes+1), space.Output)
 			must(err)

@@ -209,7 +209,7 @@ func (c *codec) reportReply(verdicts *[]jobs.Verdict, r *api.ReportReply) {
 		enum(c, `"`, verdictNames, &(*verdicts)[i])
 	})
 	c.texts(`,"nodes":`, &r.Nodes)
-	c.orders(&r.Orders)
+	c.instructions(&r.Instructions)
 	c.literal(`}`)
 }
 
@@ -223,11 +223,11 @@ func (c *codec) leaseReply(leases *[]jobs.Lease, r *api.LeaseReply) {
 	c.float(`,"ttl":`, &r.TTL, required)
 	c.texts(`,"nodes":`, &r.Nodes)
 	r.Apart = c.optionalLiteral(`,"apart":true`, r.Apart)
-	c.orders(&r.Orders)
+	c.instructions(&r.Instructions)
 	c.literal(`}`)
 }
 
-func (c *codec) orders(o *api.Orders) {
+func (c *codec) instructions(o *api.Instructions) {
 	o.Drain = c.optionalLiteral(`,"drain":true`, o.Drain)
 	c.float(`,"idle":`, &o.Idle, optional)
 	c.text(`,"quarantined":`, &o.Quarantined, optional)

@@ -204,8 +204,8 @@ func (w generator) batch() (batch []jobs.Report, indexes []int) {
 	return batch, indexes
 }
 
-func (w generator) orders() (o api.Orders) {
-	return api.Orders{Drain: w.oneIn(3), Idle: []float64{0, -1, 90, 0.5, 1e-9}[w.IntN(5)], Quarantined: []string{"", "", `a "wrong" value`}[w.IntN(3)]}
+func (w generator) orders() (o api.Instructions) {
+	return api.Instructions{Drain: w.oneIn(3), Idle: []float64{0, -1, 90, 0.5, 1e-9}[w.IntN(5)], Quarantined: []string{"", "", `a "wrong" value`}[w.IntN(3)]}
 }
 
 func (w generator) nodes() []string {
@@ -229,7 +229,7 @@ func (w generator) leaseReply() ([]jobs.Lease, api.LeaseReply) {
 		}
 		leases = append(leases, l)
 	}
-	return leases, api.LeaseReply{TTL: ttl.Seconds(), Nodes: w.nodes(), Apart: w.oneIn(2), Orders: w.orders()}
+	return leases, api.LeaseReply{TTL: ttl.Seconds(), Nodes: w.nodes(), Apart: w.oneIn(2), Instructions: w.orders()}
 }
 
 func (w generator) reportReply() ([]jobs.Verdict, api.ReportReply) {
@@ -237,7 +237,7 @@ func (w generator) reportReply() ([]jobs.Verdict, api.ReportReply) {
 	for i := range verdicts {
 		verdicts[i] = jobs.Verdict(w.IntN(3))
 	}
-	return verdicts, api.ReportReply{Nodes: w.nodes(), Orders: w.orders()}
+	return verdicts, api.ReportReply{Nodes: w.nodes(), Instructions: w.orders()}
 }
 
 // checkEquivalent fails unless text decodes to the same value as the standard encoding of want.
@@ -338,7 +338,7 @@ func FuzzRead(f *testing.F) {
 		reports = max(0, min(reports, 10))
 		verdicts, rr, err := ReadReportReply(text, reports)
 		wantVerdicts, wantRR, wantErr := refReadReportReply(text, reports)
-		if wantRR.Verdicts = nil; !isSameError(err, wantErr) || err == nil && !(slices.Equal(verdicts, wantVerdicts) && slices.Equal(rr.Nodes, wantRR.Nodes) && rr.Orders == wantRR.Orders) {
+		if wantRR.Verdicts = nil; !isSameError(err, wantErr) || err == nil && !(slices.Equal(verdicts, wantVerdicts) && slices.Equal(rr.Nodes, wantRR.Nodes) && rr.Instructions == wantRR.Instructions) {
 			t.Fatalf("%q\ngives %+v, %+v, %v,\nwant  %+v, %+v, %v", text, verdicts, rr, err, wantVerdicts, wantRR, wantErr)
 		}
 	})
@@ -400,7 +400,7 @@ func TestRead_usualTextNeedsNoFallback(t *testing.T) {
 	}
 
 	verdicts := []jobs.Verdict{jobs.Kept, jobs.Lost, jobs.Withdrawn, jobs.Kept}
-	rr := api.ReportReply{Nodes: []string{"http://a:1", "http://b:2"}, Orders: api.Orders{Drain: true, Idle: -1}}
+	rr := api.ReportReply{Nodes: []string{"http://a:1", "http://b:2"}, Instructions: api.Instructions{Drain: true, Idle: -1}}
 	for name, text := range map[string][]byte{"ours": AppendReportReply(nil, verdicts, rr), "older": append(marshal(refReportReply(verdicts, rr)), '\n')} {
 		c := codec{b: text, isDecoding: true}
 		var got []jobs.Verdict
@@ -412,7 +412,7 @@ func TestRead_usualTextNeedsNoFallback(t *testing.T) {
 
 	leases, lr := typicalLeases(3)
 	leases[1].Start, leases[1].Keep, leases[2].Ticket = jobs.Progress{Done: 500, Value: leases[0].V1}, 65535, "AAAAAAAAAAAAAAAAAAAAAA"
-	lr.Apart, lr.Orders = true, api.Orders{Drain: true, Idle: 0.25}
+	lr.Apart, lr.Instructions = true, api.Instructions{Drain: true, Idle: 0.25}
 	for name, text := range map[string][]byte{"ours": AppendLeaseReply(nil, leases, lr), "older": append(marshal(refLeaseReply(leases, lr)), '\n')} {
 		c := codec{b: text, isDecoding: true}
 		var got []jobs.Lease

@@ -134,7 +134,7 @@ func (s *simulation) observeWarnings(elapsed time.Duration) {
 
 // submit submits the inputs that are due, and returns the time of the next.
 func (s *simulation) submit() time.Duration {
-	var batch []jobs.Order
+	var batch []jobs.TaskSpec
 	for ; s.submitted < len(s.Inputs) && s.Inputs[s.submitted].At <= s.now; s.submitted++ {
 		in, id := s.Inputs[s.submitted], jobs.KeyID("", "", fmt.Sprint(s.submitted))
 		s.indexOf[id] = s.submitted
@@ -142,18 +142,18 @@ func (s *simulation) submit() time.Duration {
 			s.open++
 		}
 
-		order := jobs.Order{
+		spec := jobs.TaskSpec{
 			ID: id, Owner: in.Owner, Retries: s.Retries, Priority: in.Priority, Action: jobs.Action{Kind: "k"},
 			Tags: jobs.Tags{Run: in.Run, Label: in.Label}, Group: jobs.Group{Key: in.Group}, Needs: jobs.Needs{Memory: in.Memory},
 		}
 		if in.Delay > 0 {
-			order.RunAt = s.Now().Add(in.Delay)
+			spec.RunAt = s.Now().Add(in.Delay)
 		}
-		batch = append(batch, order)
+		batch = append(batch, spec)
 	}
 
-	for orders := range slices.Chunk(batch, 500) {
-		_, err := s.Nodes[0].Dispatcher.Submit(s.ctx, orders, jobs.AckDefault)
+	for specs := range slices.Chunk(batch, 500) {
+		_, err := s.Nodes[0].Dispatcher.Submit(s.ctx, specs, jobs.AckDefault)
 		jobstest.Check(s.tb, err)
 	}
 
