@@ -108,21 +108,6 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-// TestPair_over_TLS: two nodes with the keys of init are in step, and reject one with
-// other keys.
-func TestPair_over_TLS(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "keys")
-	if _, err := keys.Init(dir, []keys.Host{{Node: "a"}, {Node: "b"}}, keys.NodeTTL, time.Now(), func(keys.Made) string { return "" }); err != nil {
-		t.Fatal(err)
-	}
-	d := newLoopbackPair(t, false, func(a, b *Config) {
-		a.Keys, b.Keys = keys.Files{Dir: filepath.Join(dir, "a")}, keys.Files{Dir: filepath.Join(dir, "b")}
-	})
-	if st := d.a.pair.Peer(); st.Node != "b" {
-		t.Errorf("the peer of a is %q", st.Node)
-	}
-}
-
 // TestNode_warns_of_its_address: a certificate without the address that clients use is no
 // error, but nobody can connect.
 func TestNode_warns_of_its_address(t *testing.T) {

@@ -22,6 +22,9 @@ import (
 	"workmanager/jobs/store/dbtest"
 )
 
+// On a busy machine, a shutdown may take longer than a node allows.
+func init() { drainTimeout = time.Minute }
+
 // openNode creates a node that does not run. The tests of this package cannot import nodetest.
 func openNode(t testing.TB, parts Parts, change func(*Config)) *Node {
 	t.Helper()

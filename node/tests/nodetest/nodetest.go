@@ -37,9 +37,9 @@ func Start(tb testing.TB, parts node.Parts, changes ...func(*node.Config)) *Node
 
 // StartVirtual is like Start for a synctest bubble, where a socket would stop the clock. Only the
 // returned transport reaches the node.
-func StartVirtual(tb testing.TB) (*Node, *http.Transport) {
+func StartVirtual(tb testing.TB, changes ...func(*node.Config)) (*Node, *http.Transport) {
 	tb.Helper()
-	n := open(tb, node.Parts{})
+	n := open(tb, node.Parts{}, changes...)
 
 	inside := hooks.InsideOf(n)
 	socket := *inside.Listener

@@ -1,5 +1,3 @@
-//go:build !race
-
 package pairtest
 
 import (
@@ -10,7 +8,6 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	peersync "workmanager/sync"
 )
@@ -313,17 +310,8 @@ func (n *virtualNode) addResults(count int) []jobs.ID { return n.enqueueLocally(
 // addBatch adds open hash jobs.
 func (n *virtualNode) addBatch(count int) { n.enqueueLocally(count, 1000) }
 
-func (n *virtualNode) enqueueLocally(count int, iterations uint64) (ids []jobs.ID) {
-	n.p.logf("enqueue %d jobs of %d iterations at %s", count, iterations, n)
-	batch := make([]jobs.Job, count)
-	for i := range batch {
-		batch[i] = jobstest.Fresh(n.p.t, iterations, 0)
-		ids = append(ids, batch[i].ID)
-	}
-
-	_, err := n.queue.Enqueue(n.p.ctx, batch, jobs.AckLocal)
-	n.p.must(err)
-	return ids
+func (n *virtualNode) enqueueLocally(count int, iterations uint64) []jobs.ID {
+	return n.enqueueChains(count, iterations, jobs.AckLocal)
 }
 
 // requireHourlyProblem requires that the schedule's problem contains want, or that it has none if want is "".

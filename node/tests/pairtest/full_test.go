@@ -1,5 +1,3 @@
-//go:build !race
-
 package pairtest
 
 import (
@@ -197,6 +195,7 @@ var harmlessLimits = map[string]string{
 
 // Guarantee: overload.
 func TestLimits_eachFlagIsTestedOrHarmlessOrInTheManual(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	section := func(page, heading string) string {
 		_, text, _ := strings.Cut(string(jobstest.Must(os.ReadFile(jobstest.Path("web/docs", page)))), heading+"\n")
 		text, _, _ = strings.Cut(text, "\n#")

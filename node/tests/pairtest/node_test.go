@@ -1,5 +1,3 @@
-//go:build !race
-
 package pairtest
 
 import (
@@ -69,15 +67,20 @@ func hasResult(list []jobs.Result, id jobs.ID) bool {
 	return slices.ContainsFunc(list, func(r jobs.Result) bool { return r.ID == id })
 }
 
+func sameResults(a, b []jobs.Result) bool {
+	return len(a) == len(b) && !slices.ContainsFunc(a, func(r jobs.Result) bool { return !hasResult(b, r.ID) })
+}
+
 // testCloud is a fleet.Cloud on a fake EC2.
 type testCloud struct {
 	*ec2test.EC2
-	cfg node.Config
+	cfg  node.Config
+	lead time.Duration // see ec2.Config
 }
 
 func (c testCloud) Begin(context.Context) (ec2.Config, ec2.Deps, error) {
 	cfg, err := c.cfg.Fleet.Plan(c.cfg.Cluster)
-	cfg.Interval, cfg.Lead = 100*time.Millisecond, time.Second
+	cfg.Interval, cfg.Lead = 100*time.Millisecond, c.lead
 	cfg.Subnets = []ec2.Subnet{{ID: "subnet-a"}}
 	return cfg, ec2.Deps{Cloud: c.Cloud("1")}, err
 }

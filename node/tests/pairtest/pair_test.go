@@ -1,5 +1,3 @@
-//go:build !race
-
 package pairtest
 
 import (
@@ -21,12 +19,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"workmanager/ec2/ec2test"
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/jobs/store"
 	"workmanager/jobs/store/dbtest"
 	"workmanager/node"
 	"workmanager/node/internal/hooks"
 	peersync "workmanager/sync"
+	"workmanager/sync/memnet"
 	"workmanager/web/client"
 )
 
@@ -61,7 +62,9 @@ type virtualPair struct {
 	fetches atomic.Int64   // requests for blobs since the last sleep
 	pending sync.WaitGroup // calls in the background
 
-	chunkRows atomic.Int64 // see setLink
+	hosts     sync.Map       // each *virtualNode, by its advertised address
+	gossip    memnet.Network // for the nodes that have a gossip address
+	chunkRows atomic.Int64   // see setLink
 }
 
 // violation is the panic that ends a run.
@@ -80,7 +83,13 @@ func runVirtualPair(t *testing.T, seed int, scenario func(*virtualPair)) error {
 }
 
 // runUnstartedPair is runVirtualPair for a scenario that starts the nodes and checks its jobs itself.
-func runUnstartedPair(t *testing.T, seed int, scenario func(*virtualPair)) (err error) {
+func runUnstartedPair(t *testing.T, seed int, scenario func(*virtualPair)) error {
+	jobstest.SkipIfRace(t)
+	return runInBubble(t, seed, scenario)
+}
+
+// runInBubble creates a pair in a synctest bubble, runs scenario, and crashes both nodes.
+func runInBubble(t *testing.T, seed int, scenario func(*virtualPair)) (err error) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := &virtualPair{t: t, ctx: ctx, rng: rand.New(rand.NewPCG(uint64(seed), 0))}
@@ -132,11 +141,19 @@ func (p *virtualPair) sleep(d time.Duration) {
 }
 
 // await advances the virtual time until ok returns true, by at most a minute.
-func (p *virtualPair) await(what string, ok func() bool) {
-	deadline := time.Now().Add(time.Minute)
+func (p *virtualPair) await(what string, ok func() bool) { p.awaitWithin(time.Minute, what, ok) }
+
+// awaitWithin is await with another limit.
+func (p *virtualPair) awaitWithin(limit time.Duration, what string, ok func() bool) {
+	deadline := time.Now().Add(limit)
 	for synctest.Wait(); !ok(); p.sleep(100 * time.Millisecond) {
-		p.require(time.Now().Before(deadline), "not reached within a minute: %s", what)
+		p.require(time.Now().Before(deadline), "not reached within %v: %s", limit, what)
 	}
+}
+
+// awaitSync waits until both nodes are in sync. Unlike settle, it ends no fault and allows jobs outside the model.
+func (p *virtualPair) awaitSync() {
+	p.await("both nodes are in sync", func() bool { return p.x.isInSync() && p.y.isInSync() })
 }
 
 // settle ends all faults of the network and the disks, and waits until the nodes have the same rows and blobs.
@@ -178,7 +195,9 @@ type virtualNode struct {
 	lacksQueries atomic.Bool  // the node knows no topic of a query
 	dsn          string       // more options for the store, from the next start
 	log          *slog.Logger // if not nil, the log from the next start
+	cloud        *ec2test.EC2 // if not nil, the cloud of its fleet from the next start
 	startedAt    time.Time
+	gossip       *memnet.Transport // nil without a gossip address
 
 	mu        sync.Mutex               // guards the rest
 	pipes     *pipeListener            // nil while the node is down
@@ -199,6 +218,7 @@ func newVirtualNode(p *virtualPair, name, dir string) *virtualNode {
 	n.cfg.CompareInterval = 24 * time.Hour // a comparison would repair what a broken rule leaves behind
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return n.connect(ctx, nil) }
 	n.client = &client.Client{URLs: []string{"http://" + n.cfg.Advertise}, HTTP: &http.Client{Transport: &http.Transport{DialContext: dial}}}
+	p.hosts.Store(n.cfg.Advertise, n)
 	return n
 }
 
@@ -211,6 +231,12 @@ func (n *virtualNode) isInSync() bool {
 
 // start starts the node on its data directory.
 func (n *virtualNode) start() {
+	n.open()
+	n.serve()
+}
+
+// open creates the node, which does nothing until serve.
+func (n *virtualNode) open() {
 	n.p.logf("start %s", n)
 	log := cmp.Or(n.log, slog.New(slog.DiscardHandler))
 	if os.Getenv("PAIR_LOG") != "" {
@@ -222,13 +248,7 @@ func (n *virtualNode) start() {
 	opened, err := newNode(n.cfg, node.Parts{
 		StoreDSN: unsyncedDSN + n.dsn, Log: log, Owner: &n.fuse,
 		Now: n.now,
-	}, hooks.Fakes{
-		StatDisk: n.statDisk, Protocol: n.protocol,
-		Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.dialPeer(ctx) },
-
-		BeforeFeedRow: func() { n.delayRead(pipes.closed) },
-		SystemNow:     n.systemNow,
-	})
+	}, n.newFakes(pipes))
 	n.p.must(err)
 	n.p.must((*opened.inside.Listener).Close())
 	*opened.inside.Listener = opened.api.Listener(pipes, false)
@@ -256,6 +276,29 @@ func (n *virtualNode) start() {
 	n.mu.Lock()
 	n.testNode, n.pipes = opened, pipes
 	n.mu.Unlock()
+}
+
+// newFakes returns the network, disk, clock and cloud for one start of n.
+func (n *virtualNode) newFakes(pipes *pipeListener) hooks.Fakes {
+	fakes := hooks.Fakes{
+		Dial: n.dialPeer, StatDisk: n.statDisk, Protocol: n.protocol, SystemNow: n.systemNow,
+		BeforeFeedRow: func() { n.delayRead(pipes.closed) },
+	}
+
+	if n.cfg.Gossip != "" {
+		n.gossip = jobstest.Must(n.p.gossip.Listen(n.cfg.Gossip))
+		fakes.Gossip = n.gossip
+	}
+	if n.cloud != nil {
+		// The nodes share their state each second, and b must see a before it would lead.
+		fakes.Cloud = testCloud{n.cloud, n.cfg, 3 * time.Second}
+	}
+	return fakes
+}
+
+// serve runs the node that open has created.
+func (n *virtualNode) serve() {
+	opened := n.testNode
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { n.runErr = opened.Run(ctx) })
@@ -288,7 +331,7 @@ func (n *virtualNode) shutDown() time.Duration {
 	return time.Since(start)
 }
 
-// disconnect closes the node's listener and connections.
+// disconnect closes the node's listener, connections and gossip.
 func (n *virtualNode) disconnect() {
 	n.mu.Lock()
 	pipes, conns := n.pipes, n.conns
@@ -298,6 +341,9 @@ func (n *virtualNode) disconnect() {
 		_ = c.Close()
 	}
 	_ = pipes.Close()
+	if n.gossip != nil {
+		_ = n.gossip.Shutdown()
+	}
 }
 
 func (n *virtualNode) restart() {
@@ -305,17 +351,19 @@ func (n *virtualNode) restart() {
 	n.start()
 }
 
-// replaceDisk restarts the node with an empty database. The database has the peer's address,
-// since there is no gossip.
+// replaceDisk restarts the node with an empty database. Unless the node gossips, the database
+// has the peer's address.
 func (n *virtualNode) replaceDisk() {
 	n.crash()
 	n.p.logf("replace the disk of %s", n)
 	n.p.must(os.RemoveAll(n.cfg.DataDir))
 	dbtest.Init(n.p.t, n.cfg.DataDir)
-	s, err := store.Open(n.p.ctx, n.cfg.DataDir, store.Options{Node: n.cfg.Name, DSN: unsyncedDSN, Now: n.now})
-	n.p.must(err)
-	n.p.must(s.Replica.SetPeer(n.p.ctx, n.peer.cfg.Name, n.peer.cfg.Advertise, ""))
-	n.p.must(s.Close())
+	if n.cfg.Gossip == "" {
+		s, err := store.Open(n.p.ctx, n.cfg.DataDir, store.Options{Node: n.cfg.Name, DSN: unsyncedDSN, Now: n.now})
+		n.p.must(err)
+		n.p.must(s.Replica.SetPeer(n.p.ctx, n.peer.cfg.Name, n.peer.cfg.Advertise, ""))
+		n.p.must(s.Close())
+	}
 	n.start()
 }
 

@@ -1,11 +1,8 @@
-//go:build !race
-
 package pairtest
 
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -220,6 +217,7 @@ func TestPrograms_changeAtANodeThatIsBehindTakesEffectOrIsRefused(t *testing.T) 
 // TestPrograms_everyChangingRouteStatesWhatANodeThatIsBehindDoes relies on package server, which checks that the OpenAPI
 // document has all routes.
 func TestPrograms_everyChangingRouteStatesWhatANodeThatIsBehindDoes(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	text, err := os.ReadFile(jobstest.Path("web/openapi.json"))
 	if err != nil {
 		t.Fatal(err)
@@ -374,7 +372,7 @@ func (n *virtualNode) startFleet() *fleet.Manager {
 	cfg := node.Config{Cluster: "test", Fleet: fleet.Config{Kind: fleet.EC2, MaxWorkers: 1, Types: []string{"c7a.large"}}}
 	m, err := fleet.New(cfg.Fleet, fleet.Deps{
 		Node: n.cfg.Name, DataDir: n.cfg.DataDir, Backlog: n.queue, JobTable: n.store.JobTable, Pair: n.pair,
-		Now: time.Now, Log: slog.New(slog.DiscardHandler), Cloud: testCloud{ec2test.New(ec2test.Options{}), cfg},
+		Now: time.Now, Log: slog.New(slog.DiscardHandler), Cloud: testCloud{ec2test.New(ec2test.Options{}), cfg, time.Second},
 	})
 	n.p.must(err)
 	synctest.Wait() // no goroutine of the node reads the field now
@@ -382,23 +380,6 @@ func (n *virtualNode) startFleet() *fleet.Manager {
 	n.p.pending.Go(func() { _ = m.Run(n.p.ctx) }) // the test checks the state instead
 	synctest.Wait()
 	return m
-}
-
-// request sends a request to n, and returns the response and its body. A body in braces is JSON.
-func (n *virtualNode) request(method, target, body string) (*http.Response, []byte) {
-	req, err := http.NewRequestWithContext(n.p.ctx, method, n.client.URLs[0]+target, strings.NewReader(body))
-	n.p.must(err)
-	isLines := target == "/v1/jobs/batch" || target == "/v1/leases"
-	if strings.HasPrefix(body, "{") && strings.HasSuffix(body, "}") && !isLines {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	n.client.HTTP.CloseIdleConnections() // the node may have restarted
-	resp, err := n.client.HTTP.Do(req)
-	n.p.must(err)
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	n.p.must(err)
-	return resp, text
 }
 
 const actionsPath = "/v1/jobs/actions"

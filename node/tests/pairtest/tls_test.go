@@ -1,5 +1,3 @@
-//go:build !race
-
 package pairtest
 
 import (
@@ -10,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"workmanager/node/service/keys"
@@ -47,9 +46,14 @@ func (n *virtualNode) tlsConfig() (*tls.Config, error) {
 	return &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS13}, err
 }
 
-// dialPeer connects to the peer. With keys it does as keys.Keys.Dial, which needs a socket.
-func (n *virtualNode) dialPeer(ctx context.Context) (net.Conn, error) {
-	conn, err := n.peer.connect(ctx, n)
+// dialPeer connects to the node at addr. With keys it does as keys.Keys.Dial, which needs a socket.
+func (n *virtualNode) dialPeer(ctx context.Context, addr, _ string) (net.Conn, error) {
+	host, ok := n.p.hosts.Load(addr)
+	if !ok {
+		return nil, syscall.EHOSTUNREACH
+	}
+
+	conn, err := host.(*virtualNode).connect(ctx, n)
 	dir := n.cfg.Keys.Dir
 	if err != nil || dir == "" {
 		return conn, err

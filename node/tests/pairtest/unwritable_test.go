@@ -1,5 +1,3 @@
-//go:build !race
-
 package pairtest
 
 import (
@@ -14,6 +12,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
 	"workmanager/node"
 )
 
@@ -35,6 +34,7 @@ func moveDatabase(dir string) (moveBack func() error, err error) {
 
 // Guarantee: hung-nodes.
 func TestUnwritableNode_failsReadinessAndClosesConnections(t *testing.T) {
+	jobstest.SkipIfRace(t)
 	writes := []struct{ method, target, body string }{
 		{"PUT", "/enqueue?iterations=5", "data"},
 		{"PUT", "/enqueue?kind=k", "input"},

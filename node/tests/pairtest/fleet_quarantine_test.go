@@ -1,8 +1,7 @@
-package node
+package pairtest
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"workmanager/ec2/ec2test"
@@ -16,32 +15,32 @@ import (
 // decision; another instance replaces it.
 func TestFleet_ends_instances_whose_worker_is_quarantined(t *testing.T) {
 	tier.Long(t)
-	synctest.Test(t, func(t *testing.T) {
-		d := newFleetPair(t)
-		ids := d.enqueue(d.a, 40, 1<<45, jobs.AckDefault)
+	runGossipingPair(t, withFleet, func(t *testing.T, p *virtualPair, a, b *virtualNode) {
+		p.awaitSchedulers()
+		ids := a.enqueueChains(40, 1<<45, jobs.AckDefault)
 		instances := func() (all []string) {
-			for _, i := range d.cloud.All() {
+			for _, i := range a.cloud.All() {
 				if i.Alive() {
 					all = append(all, i.ID)
 				}
 			}
 			return all
 		}
-		d.until("three are launched", func() bool { return len(instances()) == 3 })
+		p.await("three are launched", func() bool { return len(instances()) == 3 })
 		bad := instances()[0]
 		for _, id := range instances() {
-			if n, _ := callAs(t, d.a, id); n != 1 {
+			if n, _ := callAs(t, a, id); n != 1 {
 				t.Fatalf("%s has %d leases, want 1", id, n)
 			}
 		}
-		d.until("a has learnt that they work", func() bool { return d.a.fleetNow().Running == 3 })
+		p.await("a has learnt that they work", func() bool { return a.fleetNow().Running == 3 })
 
-		if err := d.b.queue.OrderQuarantine(t.Context(), api.QuarantineAdd, bad, "ops", "wrong values"); err != nil {
+		if err := b.queue.OrderQuarantine(t.Context(), api.QuarantineAdd, bad, "ops", "wrong values"); err != nil {
 			t.Fatal(err)
 		}
 		var ended ec2test.Instance
-		d.until("its instance is ended, and another launched", func() bool {
-			for _, i := range d.cloud.All() {
+		p.await("its instance is ended, and another launched", func() bool {
+			for _, i := range a.cloud.All() {
 				if i.ID == bad {
 					ended = i
 				}
@@ -49,18 +48,18 @@ func TestFleet_ends_instances_whose_worker_is_quarantined(t *testing.T) {
 			return !ended.Alive() && len(instances()) == 3
 		})
 		says := false
-		for _, e := range d.a.fleetNow().Decisions {
+		for _, e := range a.fleetNow().Decisions {
 			for _, x := range e.Actions {
 				says = says || x.Do == "terminate" && x.Instance == bad && x.Why == "its worker is quarantined: wrong values"
 			}
 		}
 		if !says {
-			t.Errorf("no decision says that %s is ended because its worker is quarantined: %+v", bad, d.a.fleetNow().Decisions)
+			t.Errorf("no decision says that %s is ended because its worker is quarantined: %+v", bad, a.fleetNow().Decisions)
 		}
-		if leased := d.a.queue.Stats(time.Now()).Leased; leased != 2 {
+		if leased := a.queue.Stats(time.Now()).Leased; leased != 2 {
 			t.Errorf("%d of %d jobs are leased, want those of the two others", leased, len(ids))
 		}
-		f := d.a.fleetNow()
+		f := a.fleetNow()
 		if f.Paused != "" || f.Held != "" && f.Held != "the fleet's maximum size" {
 			t.Errorf("after one quarantine it is held by %q, paused %q", f.Held, f.Paused)
 		}

@@ -1,11 +1,10 @@
-package node
+package pairtest
 
 import (
 	"bytes"
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 
 	"workmanager/jobs"
 )
@@ -15,17 +14,16 @@ func byID(a, b jobs.ID) int { return bytes.Compare(a[:], b[:]) }
 // Both nodes list the same jobs as leased, page by page,
 // wherever they are leased.
 func TestList_showsTheSameLeasesAtBothNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := newNodePair(t, false, nil)
+	runGossipingPair(t, nil, func(t *testing.T, p *virtualPair, a, b *virtualNode) {
 		var want []jobs.ID
-		for _, s := range []*testNode{d.a, d.b} {
-			d.enqueue(s, 6, 1e9, jobs.AckDefault)
-			for _, l := range d.lease(s, "w"+s.cfg.Name, 4) {
+		for _, s := range p.nodes() {
+			s.enqueueChains(6, 1e9, jobs.AckDefault)
+			for _, l := range s.mustLeaseChains("w"+s.cfg.Name, 4) {
 				want = append(want, l.ID)
 			}
 		}
 		slices.SortFunc(want, byID)
-		list := func(s *testNode, state jobs.State, limit int) (got []jobs.ID, pages int) {
+		list := func(s *virtualNode, state jobs.State, limit int) (got []jobs.ID, pages int) {
 			t.Helper()
 			q := jobs.ListQuery{State: state, Limit: limit}
 			for {
@@ -48,8 +46,8 @@ func TestList_showsTheSameLeasesAtBothNodes(t *testing.T) {
 				q.After = l.Cursor
 			}
 		}
-		for _, s := range []*testNode{d.a, d.b} {
-			d.until("node "+s.cfg.Name+" has all rows", func() bool {
+		for _, s := range p.nodes() {
+			p.await("node "+s.cfg.Name+" has all rows", func() bool {
 				got, _ := list(s, jobs.StateQueued, 100)
 				return len(got) == 12-len(want)
 			})

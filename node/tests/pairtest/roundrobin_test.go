@@ -1,10 +1,9 @@
-package node
+package pairtest
 
 import (
 	"crypto/sha512"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -14,31 +13,23 @@ import (
 	"workmanager/web/api"
 )
 
-// roundRobin alternates requests between the two nodes.
+// roundRobin alternates requests between the two nodes, unless one is down.
 type roundRobin struct {
-	*nodePair
+	*virtualPair
 	turn int
 }
 
 func (r *roundRobin) do(want int, method, target, body string) (string, http.Header) {
 	r.t.Helper()
 	r.turn++
-	n := []*testNode{r.a, r.b}[r.turn%2]
-	req, err := http.NewRequestWithContext(r.t.Context(), method, "http://"+n.Addr()+target, strings.NewReader(body))
-	if err != nil {
-		r.t.Fatal(err)
+	n := r.nodes()[r.turn%2]
+	if n.stop == nil {
+		n = n.peer
 	}
-	if strings.HasPrefix(body, "{") {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	res, err := n.httpClient().Do(req)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil || res.StatusCode != want {
-		r.t.Fatalf("%s %s at %s: %s %.300s, %v; want %d", method, target, n.cfg.Name, res.Status, text, err, want)
+
+	res, text := n.request(method, target, body)
+	if res.StatusCode != want {
+		r.t.Fatalf("%s %s at %s: %s %.300s; want %d", method, target, n, res.Status, text, want)
 	}
 	return string(text), res.Header
 }
@@ -58,9 +49,12 @@ func TestRoundRobin(t *testing.T) {
 	jobWith := func(blob string) string {
 		return `{"kind":"k","files":[{"path":"f","sha512":"` + hash(blob) + `"}]}`
 	}
+	each := func(name string, test func(t *testing.T, p *virtualPair, a, b *virtualNode)) {
+		t.Run(name, func(t *testing.T) { runGossipingPair(t, nil, test) })
+	}
 
-	runOnPair(t, "upload, submit, lease and complete", false, func(t *testing.T, d *nodePair) {
-		r := &roundRobin{nodePair: d}
+	each("upload, submit, lease and complete", func(t *testing.T, p *virtualPair, a, b *virtualNode) {
+		r := &roundRobin{virtualPair: p}
 		for _, blob := range []string{"small", strings.Repeat("large", 100_000)} {
 			r.do(422, "POST", "/v1/jobs", jobWith(blob))
 			r.do(204, "PUT", "/v1/contents/"+hash(blob), blob)
@@ -78,7 +72,7 @@ func TestRoundRobin(t *testing.T) {
 			}
 		}
 		for range 2 {
-			r.until("the totals include program jobs and their worker", func() bool {
+			p.await("the totals include program jobs and their worker", func() bool {
 				st := roundRobinJSON[api.Status](r, 200, "GET", "/status", "")
 				return st.Completed == 0 && st.AllJobs().Completed == 2 && st.Workers == 0 && st.AllWorkers() == 1
 			})
@@ -87,8 +81,8 @@ func TestRoundRobin(t *testing.T) {
 		r.do(200, "HEAD", "/v1/contents/"+hash("head"), "")
 	})
 
-	runOnPair(t, "fail, read stderr and retry", false, func(t *testing.T, d *nodePair) {
-		r := &roundRobin{nodePair: d}
+	each("fail, read stderr and retry", func(t *testing.T, p *virtualPair, a, b *virtualNode) {
+		r := &roundRobin{virtualPair: p}
 		job := "/v1/jobs/" + roundRobinJSON[api.Job](r, 201, "POST", "/v1/jobs", `{"kind":"fails"}`).ID
 		_, h := r.do(200, "POST", "/v1/work/fails?wait=50s", "")
 		r.do(200, "DELETE", "/v1/leases/"+h.Get(api.HeaderLease)+"?final=true", "oops")
@@ -113,37 +107,37 @@ func TestRoundRobin(t *testing.T) {
 		}
 	})
 
-	runOnPair(t, "an upload of another client is not copied", false, func(t *testing.T, d *nodePair) {
+	each("an upload of another client is not copied", func(t *testing.T, p *virtualPair, a, b *virtualNode) {
 		alice, bob := rights.WithOwner(t.Context(), "alice"), rights.WithOwner(t.Context(), "bob")
-		u, err := d.a.tasks.Blobs.Receive(alice, strings.NewReader("secret"))
+		u, err := a.tasks.Blobs.Receive(alice, strings.NewReader("secret"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer u.Release()
-		if err := d.a.tasks.Blobs.Keep(alice, u); err != nil {
+		if err := a.tasks.Blobs.Keep(alice, u); err != nil {
 			t.Fatal(err)
 		}
-		copied, err := d.b.tasks.Blobs.Hold(alice, u.Content().Sum)
+		copied, err := b.tasks.Blobs.Hold(alice, u.Content().Sum)
 		if err != nil {
 			t.Fatal(err)
 		}
 		copied.Release()
-		if _, err := d.b.tasks.Blobs.Hold(bob, u.Content().Sum); jobs.CodeOf(err) != jobs.CodeNotUploaded {
+		if _, err := b.tasks.Blobs.Hold(bob, u.Content().Sum); jobs.CodeOf(err) != jobs.CodeNotUploaded {
 			t.Errorf("bob names alice's upload: %v, want not_uploaded", err)
 		}
 	})
 
-	runOnPair(t, "pages list each job once", false, func(t *testing.T, d *nodePair) {
-		r := &roundRobin{nodePair: d}
+	each("pages list each job once", func(t *testing.T, p *virtualPair, a, b *virtualNode) {
+		r := &roundRobin{virtualPair: p}
 		// The nodes store jobs in different orders if both accept some while they are apart.
-		d.b.stop()
-		ids := r.enqueue(d.a, 5, 1, jobs.AckLocal)
-		d.a.stop()
-		d.b.start()
-		ids = append(ids, r.enqueue(d.b, 6, 1, jobs.AckLocal)...)
-		d.a.start()
-		r.synced()
-		r.bothHave(ids)
+		b.shutDown()
+		ids := a.enqueueChains(5, 1, jobs.AckLocal)
+		a.shutDown()
+		b.start()
+		ids = append(ids, b.enqueueChains(6, 1, jobs.AckLocal)...)
+		a.start()
+		p.awaitSync()
+		p.awaitCompleted(ids)
 		for _, list := range []string{"state=completed", "order=newest", ""} {
 			seen := map[string]int{}
 			for page := (api.JobList{More: true}); page.More; {
@@ -161,11 +155,11 @@ func TestRoundRobin(t *testing.T) {
 		r.do(422, "GET", "/v1/jobs?after=AAAA.c", "")
 	})
 
-	runOnPair(t, "logs", false, func(t *testing.T, d *nodePair) { testLogs(t, &roundRobin{nodePair: d}) })
+	each("logs", testLogs)
 
-	runOnPair(t, "action, and the peer down", false, func(t *testing.T, d *nodePair) {
-		r := &roundRobin{nodePair: d}
-		id := r.enqueue(d.b, 2, 1000, jobs.AckDefault)[0]
+	each("action, and the peer down", func(t *testing.T, p *virtualPair, a, b *virtualNode) {
+		r := &roundRobin{virtualPair: p}
+		id := b.enqueueChains(2, 1000, jobs.AckDefault)[0]
 		action := roundRobinJSON[api.Action](r, 200, "POST", "/v1/jobs/actions", `{"do":"cancel","ids":["`+id.String()+`"]}`)
 		if got := roundRobinJSON[api.Action](r, 200, "GET", "/v1/actions/"+action.ID, ""); got.ID != action.ID || got.Jobs != 1 {
 			t.Errorf("action at the other node: %+v, want %+v", got, action)
@@ -174,8 +168,7 @@ func TestRoundRobin(t *testing.T) {
 		r.do(404, "GET", "/v1/actions/unknown", "")
 		r.do(204, "PUT", "/v1/contents/"+hash("lost"), "lost")
 
-		d.b.stop()
-		r.nodePair = &nodePair{t: t, a: d.a, b: d.a}
+		b.shutDown()
 		r.do(503, "GET", "/v1/actions/"+action.ID, "")
 		r.do(503, "GET", "/v1/jobs?after="+cursor, "")
 		r.do(422, "POST", "/v1/jobs", jobWith("lost"))

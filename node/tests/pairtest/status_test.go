@@ -1,12 +1,10 @@
-package node
+package pairtest
 
 import (
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"workmanager/jobs"
@@ -15,18 +13,17 @@ import (
 )
 
 func TestStatus_renewalsAreNotUnreplicatedJobs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := newNodePair(t, false, nil)
-		ctx, a := t.Context(), d.a
+	runGossipingPair(t, nil, func(t *testing.T, p *virtualPair, a, b *virtualNode) {
+		ctx := t.Context()
 		var batch []jobs.TaskSpec
 		for i := range byte(10) {
 			batch = append(batch, jobs.TaskSpec{ID: jobs.ID{i + 1}, Action: jobs.Action{Kind: "k"}})
 		}
 		jobstest.Must(a.tasks.Dispatcher.Submit(ctx, batch, jobs.AckDefault))
 		l := jobstest.Must(a.tasks.Dispatcher.Lease(ctx, jobs.LeaseQuery{Kind: "k", Worker: "w", TTL: time.Minute, Wait: 10 * time.Second}))
-		d.until("the peer has all rows", func() bool { return a.pair.Peer().UnderReplicated == 0 })
-		d.b.kill()
-		d.until("the peer is down", func() bool { return !a.pair.Connected() })
+		p.await("the peer has all rows", func() bool { return a.pair.Peer().UnderReplicated == 0 })
+		b.crash()
+		p.await("the peer is down", func() bool { return !a.pair.Connected() })
 		for i := 0; i < 100 && a.pair.Peer().UnderReplicated < 5; i++ {
 			jobstest.Must(a.tasks.Dispatcher.Renew(ctx, l.Ticket, time.Duration(i+2)*time.Minute, 0))
 		}
@@ -43,21 +40,20 @@ func TestStatus_renewalsAreNotUnreplicatedJobs(t *testing.T) {
 }
 
 func TestStatus_bothNodesCountProgressAndWorkersOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := newNodePair(t, false, nil)
+	runGossipingPair(t, nil, func(t *testing.T, p *virtualPair, a, b *virtualNode) {
 		w := jobstest.Far("1")
-		d.enqueue(d.a, 1, 1000, jobs.AckBoth)
-		l, ok := jobstest.LeaseTo(t, d.a.queue, w)
+		a.enqueueChains(1, 1000, jobs.AckBoth)
+		l, ok := jobstest.LeaseTo(t, a.queue, w)
 		if !ok {
 			t.Fatal("no lease")
 		}
-		d.until("each node has the other's load", func() bool {
-			jobstest.Says(t, d.a.queue, w, l, jobs.ReportProgress, 400, jobs.Value{4})
-			jobstest.LeaseTo(t, d.b.queue, w)
-			return d.b.pair.Peer().Load.LongestLeft == 600 && d.a.pair.Peer().Load.Workers > 0
+		p.await("each node has the other's load", func() bool {
+			jobstest.Says(t, a.queue, w, l, jobs.ReportProgress, 400, jobs.Value{4})
+			jobstest.LeaseTo(t, b.queue, w)
+			return b.pair.Peer().Load.LongestLeft == 600 && a.pair.Peer().Load.Workers > 0
 		})
-		for _, n := range []*testNode{d.a, d.b} {
-			d.until("600 iterations are left, and the worker counts once", func() bool {
+		for _, n := range p.nodes() {
+			p.await("600 iterations are left, and the worker counts once", func() bool {
 				st := jobstest.Must(n.status.Status(t.Context()))
 				return st.RemainingIterations == 600 && st.Workers == max(w.Cores, 1) && st.Peer.Workers == st.Workers
 			})
@@ -66,27 +62,25 @@ func TestStatus_bothNodesCountProgressAndWorkersOnce(t *testing.T) {
 }
 
 func TestStatus_showsTheStateThroughAFailureAndARestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := newNodePair(t, false, nil)
-		a := d.a
+	runGossipingPair(t, nil, func(t *testing.T, p *virtualPair, a, b *virtualNode) {
 		awaitState := func(want string) {
 			t.Helper()
-			d.until("a is "+want, func() bool { return jobstest.Must(a.status.Status(t.Context())).State == want })
+			p.await("a is "+want, func() bool { return jobstest.Must(a.status.Status(t.Context())).State == want })
 		}
 		awaitState(api.NodeCurrent)
-		d.b.kill()
+		b.crash()
 		awaitState(api.NodeAlone)
 
 		// A node that has been created but does not run has read nothing, and stays behind.
-		a.stop()
-		n := jobstest.Must(a.network.newNode(a.cfg, Parts{Log: slog.New(slog.DiscardHandler)}))
-		t.Cleanup(func() { _ = n.Run(t.Context()) }) // the context is done, so Run only shuts down
-		if st := jobstest.Must(n.status.Status(t.Context())); st.State != api.NodeBehind || st.Peer.Stale == "" {
+		a.shutDown()
+		a.open()
+		defer a.serve() // only Run closes a node
+		if st := jobstest.Must(a.status.Status(t.Context())); st.State != api.NodeBehind || st.Peer.Stale == "" {
 			t.Errorf("after a start the state is %q with the reason %q, want behind", st.State, st.Peer.Stale)
 		}
 		for path, want := range map[string]int{"/readyz": http.StatusOK, "/readyz?sync=true": http.StatusServiceUnavailable} {
 			w := httptest.NewRecorder()
-			n.api.ServeHTTP(w, httptest.NewRequest("GET", "http://127.0.0.1"+path, nil))
+			a.api.ServeHTTP(w, httptest.NewRequest("GET", "http://127.0.0.1"+path, nil))
 			if w.Code != want {
 				t.Errorf("GET %s: %d %s, want %d", path, w.Code, w.Body, want)
 			}
@@ -95,15 +89,13 @@ func TestStatus_showsTheStateThroughAFailureAndARestart(t *testing.T) {
 }
 
 func TestStatus_bothNodesShowTheSameWorkersAndPositions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := newNodePair(t, false, nil)
-		nodes := []*testNode{d.a, d.b}
+	runGossipingPair(t, nil, func(t *testing.T, p *virtualPair, a, b *virtualNode) {
 		shared := jobs.Worker{Name: "shared", Instance: "1", Cores: 1, Rate: 1e6}
 		single := jobs.Worker{Name: "single", Instance: "1", Cores: 1, Rate: 2e6}
 		var renewals []func()
-		lease := func(n *testNode, w jobs.Worker) {
-			d.enqueue(n, 1, 900, jobs.AckDefault)
-			d.until("a lease", func() bool {
+		lease := func(n *virtualNode, w jobs.Worker) {
+			n.enqueueChains(1, 900, jobs.AckDefault)
+			p.await("a lease", func() bool {
 				l, ok := jobstest.LeaseTo(t, n.queue, w)
 				if ok {
 					renewals = append(renewals, func() { jobstest.Says(t, n.queue, w, l, jobs.ReportProgress, 2, jobs.Value{2}) })
@@ -111,21 +103,21 @@ func TestStatus_bothNodesShowTheSameWorkersAndPositions(t *testing.T) {
 				return ok
 			})
 		}
-		lease(d.a, shared)
-		lease(d.b, shared)
-		lease(d.b, single)
+		lease(a, shared)
+		lease(b, shared)
+		lease(b, single)
 		var waiting []jobs.ID
-		for _, n := range []*testNode{d.b, d.a, d.b} {
+		for _, n := range []*virtualNode{b, a, b} {
 			time.Sleep(time.Millisecond)
-			waiting = append(waiting, d.enqueue(n, 3, 900, jobs.AckDefault)...)
+			waiting = append(waiting, n.enqueueChains(3, 900, jobs.AckDefault)...)
 		}
 		time.Sleep(time.Millisecond)
-		waiting = slices.Concat(jobstest.Enqueue(t, d.a.queue, 1, 9), waiting)
-		oldest := d.view(d.b, waiting[1]).CreatedAt
-		until := func(what string, ok func(n *testNode, st api.Status) bool) {
+		waiting = slices.Concat(jobstest.Enqueue(t, a.queue, 1, 9), waiting)
+		oldest := b.viewOf(waiting[1]).CreatedAt
+		until := func(what string, ok func(n *virtualNode, st api.Status) bool) {
 			t.Helper()
-			for _, n := range nodes {
-				d.until(what+" at "+n.cfg.Name, func() bool {
+			for _, n := range p.nodes() {
+				p.await(what+" at "+n.cfg.Name, func() bool {
 					for _, renew := range renewals {
 						renew()
 					}
@@ -133,7 +125,7 @@ func TestStatus_bothNodesShowTheSameWorkersAndPositions(t *testing.T) {
 				})
 			}
 		}
-		until("each worker once, with all its leases", func(_ *testNode, st api.Status) bool {
+		until("each worker once, with all its leases", func(_ *virtualNode, st api.Status) bool {
 			for i := range st.WorkerList {
 				st.WorkerList[i].SeenAt = time.Time{}
 			}
@@ -142,14 +134,14 @@ func TestStatus_bothNodesShowTheSameWorkersAndPositions(t *testing.T) {
 				{Name: "single", Instance: "1", Cores: 1, Rate: 2e6, Leases: 1, Node: "b"},
 			})
 		})
-		until("the shared worker's rate is divided", func(*testNode, api.Status) bool {
-			return d.a.queue.Stats(time.Now()).Flow.Iterations == shared.Rate/2
+		until("the shared worker's rate is divided", func(*virtualNode, api.Status) bool {
+			return a.queue.Stats(time.Now()).Flow.Iterations == shared.Rate/2
 		})
-		until("the oldest waiting job", func(_ *testNode, st api.Status) bool {
+		until("the oldest waiting job", func(_ *virtualNode, st api.Status) bool {
 			return st.OldestQueuedAt != nil && st.OldestQueuedAt.Equal(oldest)
 		})
 		for want, id := range waiting {
-			until("the position of "+id.String(), func(n *testNode, _ api.Status) bool {
+			until("the position of "+id.String(), func(n *virtualNode, _ api.Status) bool {
 				e, err := n.status.Explain(t.Context(), id)
 				return err == nil && e.Position != nil && *e.Position == int64(want)
 			})

@@ -1,11 +1,10 @@
-package node
+package pairtest
 
 import (
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
@@ -17,18 +16,17 @@ import (
 // Guarantee: partitions.
 func TestMissingJob_isNotFoundOnlyIfThePeerConfirms(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		d := newNodePair(t, false, nil)
+	runGossipingPair(t, nil, func(t *testing.T, p *virtualPair, a, b *virtualNode) {
 		routes := []string{"", "/explain", "/receipt", "/checkpoints"}
-		each := func(when string, s *testNode, want int, words ...string) {
+		each := func(when string, s *virtualNode, want int, words ...string) {
 			t.Helper()
-			id := jobstest.Fresh(d.t, 5, 0).ID.String()
+			id := jobstest.Fresh(t, 5, 0).ID.String()
 			for _, call := range append([]string{"DELETE ", "DELETE ?purge=true"}, routes...) {
 				method, path, cut := strings.Cut(call, " ")
 				if !cut {
 					method, path = "GET", call
 				}
-				out, res := d.call(s, method, "/v1/jobs/"+id+path, "", "")
+				out, res := s.requestJSON(method, "/v1/jobs/"+id+path, "")
 				if res.StatusCode != want || (want == http.StatusServiceUnavailable) != (res.Header.Get("Retry-After") != "") {
 					t.Errorf("%s: %s %s = %d, %v, want %d", when, method, path, res.StatusCode, out, want)
 				}
@@ -37,32 +35,33 @@ func TestMissingJob_isNotFoundOnlyIfThePeerConfirms(t *testing.T) {
 				}
 			}
 		}
-		each("in step", d.a, http.StatusNotFound)
-		d.b.kill()
-		d.until("the peer is found dead", func() bool { return !d.a.pair.Connected() })
-		each("without the peer", d.a, http.StatusServiceUnavailable, "node b", "may be on the other one")
-		outs, err := d.a.queue.Cancel(t.Context(), []jobs.ID{jobstest.Fresh(d.t, 5, 0).ID, jobstest.Fresh(d.t, 5, 0).ID}, false, jobs.AckDefault)
+		each("in step", a, http.StatusNotFound)
+		b.crash()
+		p.await("the peer is found dead", func() bool { return !a.pair.Connected() })
+		each("without the peer", a, http.StatusServiceUnavailable, "node b", "may be on the other one")
+		outs, err := a.queue.Cancel(t.Context(), []jobs.ID{jobstest.Fresh(t, 5, 0).ID, jobstest.Fresh(t, 5, 0).ID}, false, jobs.AckDefault)
 		if err != nil || jobs.CodeOf(outs[0].Err) != jobs.CodeUnavailable || jobs.CodeOf(outs[1].Err) != jobs.CodeUnavailable {
 			t.Errorf("cancel of two = %+v, %v, want unavailable for both", outs, err)
 		}
-		if l, err := d.a.queue.Jobs(t.Context(), jobs.ListQuery{Limit: 10}); err != nil || !strings.Contains(l.Apart, "node b") {
+		if l, err := a.queue.Jobs(t.Context(), jobs.ListQuery{Limit: 10}); err != nil || !strings.Contains(l.Apart, "node b") {
 			t.Errorf("a list without the peer = %+v, %v, want why some may be missing", l, err)
 		}
-		d.b.start()
-		d.synced()
-		if l, err := d.a.queue.Jobs(t.Context(), jobs.ListQuery{Limit: 10}); err != nil || l.Apart != "" {
+		b.start()
+		p.awaitSync()
+		if l, err := a.queue.Jobs(t.Context(), jobs.ListQuery{Limit: 10}); err != nil || l.Apart != "" {
 			t.Errorf("a list in step = %+v, %v", l, err)
 		}
-		each("in step again", d.a, http.StatusNotFound)
+		each("in step again", a, http.StatusNotFound)
 
-		alone := &testNode{t: t, cfg: d.a.cfg, network: d.a.network}
-		alone.cfg.Name, alone.cfg.Listen, alone.cfg.Gossip, alone.cfg.DataDir, alone.cfg.Join = "alone", jobstest.ReserveAddr(t), jobstest.ReserveAddr(t), t.TempDir(), nil
-		alone.start()
-		t.Cleanup(alone.stop)
+		alone := a.newNamesake()
+		defer alone.crash()
+		alone.cfg.Name = "alone"
+		alone.replaceDisk()
 		each("a node that never had a peer", alone, http.StatusNotFound)
-		alone.stop()
-		alone.cfg.Join = []string{jobstest.ReserveAddr(t)}
+		alone.shutDown()
+		alone.cfg.Join = []string{gossipOfNobody}
 		alone.start()
 		each("one whose peer never answered", alone, http.StatusServiceUnavailable, "--join")
+		alone.shutDown()
 	})
 }

@@ -1,4 +1,4 @@
-package node
+package pairtest
 
 import (
 	"encoding/json"
@@ -9,6 +9,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/node/tests/nodetest/fakerun"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -24,7 +25,7 @@ type logFollower struct {
 func (f *logFollower) expect(want string) {
 	f.t.Helper()
 	got := ""
-	f.until("the log has "+want, func() bool {
+	f.await("the log has "+want, func() bool {
 		l := roundRobinJSON[api.JobLogs](f.roundRobin, 200, "GET", "/v1/jobs/"+f.id.String()+"/logs?after="+f.last.Cursor, "")
 		for _, part := range []struct {
 			isSet bool
@@ -46,11 +47,12 @@ func (f *logFollower) expect(want string) {
 }
 
 // testLogs is a part of TestRoundRobin. The run and the worker use only node a.
-func testLogs(t *testing.T, r *roundRobin) {
-	ctx, run := t.Context(), startRun(r.a, "logs~1", 2)
+func testLogs(t *testing.T, p *virtualPair, a, b *virtualNode) {
+	r := &roundRobin{virtualPair: p}
+	ctx, run := t.Context(), fakerun.Start(t, a.newClient(), "logs~1", 2)
 	follow := func(id jobs.ID) *logFollower {
-		r.until("both nodes have the job's state", func() bool {
-			ours, theirs := jobstest.Must(r.a.queue.Job(ctx, id, 0)), jobstest.Must(r.b.queue.Job(ctx, id, 0))
+		p.await("both nodes have the job's state", func() bool {
+			ours, theirs := jobstest.Must(a.queue.Job(ctx, id, 0)), jobstest.Must(b.queue.Job(ctx, id, 0))
 			return theirs.Arriving == "" && ours.Rank == theirs.Rank && ours.Task.Revision == theirs.Task.Revision
 		})
 		return &logFollower{roundRobin: r, id: id}
@@ -58,26 +60,26 @@ func testLogs(t *testing.T, r *roundRobin) {
 	upload := func(id jobs.ID, sequence, offset int64, stdout string, isLast bool) {
 		t.Helper()
 		up := api.LogUpload{ID: id.String(), Worker: "run-host", Sequence: sequence, Stdout: api.LogChunk{Offset: offset, Data: []byte(stdout)}, Ended: isLast}
-		if got := jobstest.Must(run.client.UploadLog(ctx, up)); got.Stdout != up.Stdout.End() {
+		if got := jobstest.Must(run.Client.UploadLog(ctx, up)); got.Stdout != up.Stdout.End() {
 			t.Fatalf("the upload of %q gave %+v", stdout, got)
 		}
 	}
 	mustReport := func(i int, report client.OwnReport) {
 		t.Helper()
-		if err := run.report(i, report); err != nil {
+		if err := run.Report(i, report); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if control := run.send(); control.Logs != nil {
+	if control := run.Send(); control.Logs != nil {
 		t.Errorf("no job is watched, and the run is told %+v", control.Logs)
 	}
 
 	// A live log, with a second attempt under the same lease.
-	id := run.owned[0].ID
+	id := run.Owned[0].ID
 	f := follow(id)
-	r.until("a read at the peer reaches the run", func() bool {
-		jobstest.Must(clientOf(r.b).Logs(ctx, id, ""))
-		return run.send().Logs != nil
+	p.await("a read at the peer reaches the run", func() bool {
+		jobstest.Must(b.newClient().Logs(ctx, id, ""))
+		return run.Send().Logs != nil
 	})
 	upload(id, 1, 0, "one", false)
 	f.expect("[out one]")
@@ -89,20 +91,20 @@ func testLogs(t *testing.T, r *roundRobin) {
 	follow(id).expect(`[out again][stdout (5 bytes) was written to the --out file "a.out"][ended]`)
 
 	// A cancelled job's last bytes arrive after the job has ended.
-	id = run.owned[1].ID
+	id = run.Owned[1].ID
 	f = follow(id)
 	f.expect("")
-	jobstest.Must(run.client.Logs(ctx, id, ""))
+	jobstest.Must(run.Client.Logs(ctx, id, ""))
 	upload(id, 3, 0, "one", false)
 	f.expect("[out one]")
-	jobstest.Must(run.client.Cancel(ctx, id, false, jobs.AckDefault))
+	jobstest.Must(run.Client.Cancel(ctx, id, false, jobs.AckDefault))
 	upload(id, 3, 3, "stopped", true)
 	f.expect("[out stopped][ended]")
 
 	// A worker's attempts.
-	id = jobstest.Must(run.client.Submit(ctx, client.Task{Kind: "logged", Retries: -1})).ID
+	id = jobstest.Must(run.Client.Submit(ctx, client.Task{Kind: "logged", Retries: -1})).ID
 	take := func() *client.Lease {
-		return jobstest.Must(run.client.Take(ctx, "logged", client.WorkOptions{Worker: "w1", Wait: time.Minute})).Lease
+		return jobstest.Must(run.Client.Take(ctx, "logged", client.WorkOptions{Worker: "w1", Wait: time.Minute})).Lease
 	}
 	lease := take()
 	f = follow(id)
@@ -118,23 +120,23 @@ func testLogs(t *testing.T, r *roundRobin) {
 	if got, _ := r.do(200, "GET", "/v1/jobs/"+id.String()+"/stderr", ""); got != "end\noops" {
 		t.Errorf("stderr %q, want both streams", got)
 	}
-	jobstest.Must(run.client.Retry(ctx, id, jobs.AckDefault))
+	jobstest.Must(run.Client.Retry(ctx, id, jobs.AckDefault))
 	if err := take().Complete(ctx, client.Bytes([]byte("done")), []byte("warning")); err != nil {
 		t.Fatal(err)
 	}
 	follow(id)
 	f.expect("[new][out done][err warning][ended]")
-	if err := run.client.DropOutput(ctx, id); err != nil {
+	if err := run.Client.DropOutput(ctx, id); err != nil {
 		t.Fatal(err)
 	}
-	if got := jobstest.Must(run.client.Logs(ctx, id, "")); !strings.Contains(got.Stdout.Note, "(4 bytes) was deleted") || string(got.Stderr.Data) != "warning" {
+	if got := jobstest.Must(run.Client.Logs(ctx, id, "")); !strings.Contains(got.Stdout.Note, "(4 bytes) was deleted") || string(got.Stderr.Data) != "warning" {
 		t.Errorf("a deleted output: %+v", got)
 	}
 	r.do(422, "GET", "/v1/jobs/"+id.String()+"/logs?after=1-1-1--5-0-false-0-0", "")
 
 	// A worker's live log. Its requests go to both nodes in turn, so each gets every part.
 	for _, isLast := range []bool{true, false} {
-		id = jobstest.Must(run.client.Submit(ctx, client.Task{Kind: "logged"})).ID
+		id = jobstest.Must(run.Client.Submit(ctx, client.Task{Kind: "logged"})).ID
 		_, head := r.do(200, "POST", "/v1/work/logged?wait=50s&lease=1h", "")
 		ticket := head.Get(api.HeaderLease)
 		f = follow(id)

@@ -1,10 +1,9 @@
-package node
+package pairtest
 
 import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"workmanager/jobs"
 )
@@ -13,11 +12,10 @@ import (
 // request gets the same results after the first node has died, and concurrent requests agree.
 func TestPull_repeatedKeyReturnsTheSameResults(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		d := newNodePair(t, false, nil)
+	runGossipingPair(t, nil, func(t *testing.T, p *virtualPair, a, b *virtualNode) {
 		fill := func() {
-			for _, s := range []*testNode{d.a, d.b} {
-				d.enqueue(s, 40, 1, jobs.AckDefault) // completed on arrival
+			for _, s := range p.nodes() {
+				s.enqueueChains(40, 1, jobs.AckDefault) // completed on arrival
 			}
 		}
 		for round := range 20 {
@@ -25,7 +23,7 @@ func TestPull_repeatedKeyReturnsTheSameResults(t *testing.T) {
 			key := fmt.Sprint("at-once-", round)
 			var got [2][]jobs.Result
 			var both sync.WaitGroup
-			for i, s := range []*testNode{d.a, d.b} {
+			for i, s := range p.nodes() {
 				both.Go(func() {
 					h, err := s.queue.HandOut(t.Context(), 50, key)
 					if err != nil {
@@ -42,24 +40,23 @@ func TestPull_repeatedKeyReturnsTheSameResults(t *testing.T) {
 			}
 		}
 
-		d.drain()
+		p.await("no results left", func() bool { return len(a.consume(1000, ""))+len(b.consume(1000, "")) == 0 })
 		fill()
-		d.synced()
-		for i, victim := range []*testNode{d.a, d.b} {
-			other := []*testNode{d.b, d.a}[i]
+		p.awaitSync()
+		for i, victim := range p.nodes() {
 			key := fmt.Sprint("dies-", i)
 			h, err := victim.queue.HandOut(t.Context(), 30, key)
 			if err != nil || len(h.Results) != 30 || !h.Durability.Both {
 				t.Fatalf("HandOut(30) = %d, %+v, %v, want 30 that are on both disks", len(h.Results), h.Durability, err)
 			}
-			victim.kill()
-			again, dur, err := other.queue.Consume(t.Context(), 30, key)
+			victim.crash()
+			again, dur, err := victim.peer.queue.Consume(t.Context(), 30, key)
 			if err != nil || !sameResults(h.Results, again) || dur.Both {
 				t.Errorf("the key at the other node = %d, %+v, %v, want the same 30, local", len(again), dur, err)
 			}
 			h.Settle(false)
 			victim.start()
-			d.synced()
+			p.awaitSync()
 		}
 	})
 }
