@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -199,14 +200,21 @@ func (w *historyWalk) rejoin() {
 	})
 }
 
-// awaitDeletion takes steps until both nodes have deleted the jobs that have ended so far.
+// isDeletable reports whether n has j, and early deletion may not spare it. It may spare a failed job, and here only a
+// restore fails one.
+func (w *historyWalk) isDeletable(n *virtualNode, j *historyJob) bool {
+	row, found := w.rowAt(n, j)
+	return found && !strings.HasPrefix(row.Err, jobs.ObsoleteReason)
+}
+
+// awaitDeletion takes steps until both nodes have deleted the jobs that have completed so far.
 func (w *historyWalk) awaitDeletion() {
 	w.logf("await the deletion")
 	deadline := time.Now().Add(3*w.minimum + 15*time.Second)
 	ended := slices.DeleteFunc(slices.Clone(w.kept), func(j *historyJob) bool { return j.endedAt.IsZero() })
 	for _, j := range ended {
 		for _, n := range w.nodes() {
-			for _, found := w.rowAt(n, j); found; _, found = w.rowAt(n, j) {
+			for w.isDeletable(n, j) {
 				floor, _ := n.store.Floor()
 				w.require(time.Now().Before(deadline), "%s keeps %s; its floor is %v old", n, j.name, n.now().Sub(floor))
 				w.step(w.nodes()...)
