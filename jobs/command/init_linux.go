@@ -99,14 +99,16 @@ func (o *initRequest) watchChildren(e *Exit, group int, m *meter, stop <-chan os
 	pipes := inodesOf(programStdout, programStderr)
 	start, isStopped := time.Now(), false
 	for e.Limit == "" && reapZombies() {
-		holders := findHolders(inspectPipes(listDescendants(1)), pipes, group)
-		if len(holders) == 0 { // a holder may have forked and exited during the scan
-			holders = findHolders(inspectPipes(listDescendants(1)), pipes, group)
+		children := inspectPipes(listDescendants(1))
+		if len(findHolders(children, pipes, group)) == 0 { // a holder may have forked and exited during the scan
+			children = inspectPipes(listDescendants(1))
 		}
+		holders := findHolders(children, pipes, group)
 
 		isExpired := o.ChildWait > 0 && time.Since(start) >= o.ChildWait
 		if len(holders) == 0 || isStopped || isExpired {
 			e.Killed = names(holders)
+			e.IsStdoutHeld = len(findHolders(children, inodesOf(programStdout), group)) > 0
 			return
 		}
 

@@ -92,6 +92,8 @@ type Exit struct {
 	KilledInGroup []string
 	// HasSurvivor means that an unkillable process still holds stdout or stderr.
 	HasSurvivor bool
+	// IsStdoutHeld means that a child still held stdout when the wait for children ended.
+	IsStdoutHeld bool
 	// Changed lists the files in Command.Dir that the program created, changed or removed.
 	Changed []string
 }
@@ -278,6 +280,7 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 	if !isClosed && !exit.Stopped && !exit.NeedsTerminal {
 		isClosed = r.waitForChildren(ctx, c, conn, s, &exit)
 		if !isClosed {
+			exit.IsStdoutHeld, _ = s.pollWriters()
 			holders = conn.killHolders(call)
 			exit.Killed = names(holders)
 		}

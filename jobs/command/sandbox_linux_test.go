@@ -149,6 +149,38 @@ func TestSandbox_waitsForChildrenAndListsChanges(t *testing.T) {
 	}
 }
 
+func TestCapture_reportsAChildThatHoldsStdout(t *testing.T) {
+	commands := map[string]func(*testing.T, string) Command{
+		"plain":   func(t *testing.T, text string) Command { return script(t, text) },
+		"sandbox": func(t *testing.T, text string) Command { return sandboxed(t, text) },
+	}
+	isStdoutHeld := map[string]bool{
+		"":                true,
+		"2>/dev/null":     true,
+		"2>&1 >/dev/null": true,
+		"3>&1 >/dev/null": true,
+		">/dev/null":      false,
+		">&2":             false,
+		">/dev/null 2>&1": false,
+	}
+
+	for name, newCommand := range commands {
+		t.Run(name, func(t *testing.T) {
+			r := Runner{ChildWait: time.Millisecond, Exclusive: true}
+			defer r.Close()
+			for redirection, want := range isStdoutHeld {
+				for _, child := range []string{"sleep 600 &", "setsid sleep 600 &", "(sleep 600 | cat) &"} {
+					text := "exec " + redirection + "; " + child
+					got, err := r.Capture(t.Context(), newCommand(t, text), testLimits)
+					if err != nil || got.Exit.IsStdoutHeld != want {
+						t.Errorf("%s: got %+v, %v; want IsStdoutHeld %t", text, got.Exit, err, want)
+					}
+				}
+			}
+		})
+	}
+}
+
 func TestSandbox_largeFilesAreNotCopiedAndStayUnchanged(t *testing.T) {
 	const size = 40 << 20 // more than the memory limit
 	for _, test := range []struct {

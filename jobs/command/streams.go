@@ -160,12 +160,20 @@ func (s *streams) closeWriters() {
 
 // hasWriters reports whether any process has either pipe open for writing.
 func (s *streams) hasWriters() bool {
+	stdout, stderr := s.pollWriters()
+	return stdout || stderr
+}
+
+// pollWriters reports for each pipe whether any process has it open for writing.
+func (s *streams) pollWriters() (stdout, stderr bool) {
 	fds := []unix.PollFd{{Fd: int32(s.stdout.read), Events: unix.POLLIN}, {Fd: int32(s.stderr.read), Events: unix.POLLIN}}
-	_, err := unix.Poll(fds, 0)
-	if err == unix.EINTR {
-		return s.hasWriters()
+	switch _, err := unix.Poll(fds, 0); {
+	case err == unix.EINTR:
+		return s.pollWriters()
+	case err != nil:
+		return true, true
 	}
-	return err != nil || fds[0].Revents&fds[1].Revents&unix.POLLHUP == 0
+	return fds[0].Revents&unix.POLLHUP == 0, fds[1].Revents&unix.POLLHUP == 0
 }
 
 // waitFor reports whether both pipes reach EOF within d.

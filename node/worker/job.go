@@ -166,7 +166,10 @@ func (w *programWorker) attempt(ctx context.Context, s *slot, kind Kind, job *cl
 	if err != nil && ctx.Err() == nil {
 		err = classifyMachineFault(err, workDir, s.dir.remove)
 	}
-	return result, err
+	if err != nil {
+		return result, err
+	}
+	return result, result.CheckOutput()
 }
 
 // inputError returns the error of an attempt whose input is unavailable. The job is not at fault.

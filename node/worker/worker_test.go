@@ -151,17 +151,40 @@ func TestWork_clientCommands(t *testing.T) {
 	}
 }
 
-func TestWorker_killsChildrenAfterEveryJobAndWarns(t *testing.T) {
+// awaitSleep is a script that waits until the last background command has become sleep, and prints its process ID.
+const awaitSleep = `until read name </proc/$!/comm && [ $name = sleep ]; do :; done; echo $!; `
+
+// workWithoutChildWait returns a worker that kills the children of a program as soon as it has exited.
+func workWithoutChildWait(t *testing.T, c *client.Client) func(context.Context, hashworker.Config) error {
 	if runtime.GOOS != "linux" {
 		t.Skip("unsupported: needs a subreaper")
 	}
-	c := startNode(t)
-	w := startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
+	return func(ctx context.Context, cfg hashworker.Config) error {
 		w := &programWorker{log: cfg.Log, client: c, name: cfg.Name, kinds: []Kind{{}}, childWait: time.Millisecond, activity: new(activity)}
 		return w.runSlots(ctx, ctx, 1)
-	})
-	const awaitSleep = `until read name </proc/$!/comm && [ $name = sleep ]; do :; done; echo $!; `
-	out, stderr, reason := runTask(t, c, shell("setsid sleep 600 & "+awaitSleep+"setsid sleep 600 >/dev/null 2>&1 & "+awaitSleep))
+	}
+}
+
+func TestWorker_failsAJobWhoseOutputItCuts(t *testing.T) {
+	c := startNode(t)
+	startWorker(t, workWithoutChildWait(t, c))
+	attempts := filepath.Join(t.TempDir(), "attempts")
+	task := shell("echo one >>" + attempts + "; echo half; sleep 600 & " + awaitSleep)
+	task.Retries = 1
+
+	out, _, reason := runTask(t, c, task)
+	if out != "" || !strings.HasPrefix(reason, "the output may be incomplete: killed sleep (pid ") {
+		t.Errorf("got the output %q and the error %q", out, reason)
+	}
+	if got, err := os.ReadFile(attempts); string(got) != "one\n" {
+		t.Errorf("the attempts are %q, %v; want one", got, err)
+	}
+}
+
+func TestWorker_killsChildrenAfterEveryJobAndWarns(t *testing.T) {
+	c := startNode(t)
+	w := startWorker(t, workWithoutChildWait(t, c))
+	out, stderr, reason := runTask(t, c, shell("setsid sleep 600 >/dev/null & "+awaitSleep+"setsid sleep 600 >/dev/null 2>&1 & "+awaitSleep))
 	pids := strings.Fields(out)
 	if len(pids) != 2 || reason != "" {
 		t.Fatalf("got %q, %q", out, reason)

@@ -42,6 +42,8 @@ type Result struct {
 	// Delivered, if set, is the hash and size of an output that is already in the user's output file, so the node
 	// needs no copy.
 	Delivered *jobs.Content
+
+	isStdoutHeld bool // see command.Exit
 }
 
 // Exit is the part of a Result that can be sent between machines. A remote host sends it after stdout and stderr.
@@ -80,6 +82,16 @@ func (r *Result) Warning() string {
 	return strings.Join(parts, "; ")
 }
 
+// CheckOutput returns a Permanent *Failure if a child that could still write to stdout was killed or ignored.
+func (r *Result) CheckOutput() error {
+	children := r.Warning() // empty if the child has ended by itself at the last moment
+	if !r.isStdoutHeld || children == "" {
+		return nil
+	}
+
+	return NewFailure(cutOutputReason+children+"; make the program wait for its children, or redirect their output", r, nil)
+}
+
 // joinNames lists the first few names, and counts the rest.
 func joinNames(names []string) string {
 	const maxNames = 10
@@ -113,7 +125,7 @@ func (e *Executor) Execute(ctx context.Context, s Spec) (*Result, error) {
 	start := time.Now()
 	got, err := e.capture(ctx, s)
 	exit := got.Exit
-	r := &Result{Output: got.Output, Stderr: got.Stderr, Start: cmp.Or(exit.Start, start)}
+	r := &Result{Output: got.Output, Stderr: got.Stderr, Start: cmp.Or(exit.Start, start), isStdoutHeld: exit.IsStdoutHeld}
 	r.Exit = Exit{
 		Duration: exit.Took, Code: exit.Code, Signal: exit.Signal, TimedOut: exit.TimedOut,
 		Killed: exit.Killed, KilledInGroup: exit.KilledInGroup, HasSurvivor: exit.HasSurvivor, Changed: exit.Changed,

@@ -137,6 +137,9 @@ func IsText(b []byte) bool {
 // TimeoutReason is the prefix of the failure reason of an attempt that has exceeded Spec.Timeout.
 const TimeoutReason = "ended after its limit of"
 
+// cutOutputReason is the prefix of the failure reason of Result.CheckOutput.
+const cutOutputReason = "the output may be incomplete: "
+
 // missingModule matches the start of the line with which Perl, Node.js, Ruby, R, Lua, Java and
 // macOS report a missing library. That line is not the last of stderr.
 const missingModule = `Can't locate \S+ in @INC|Error(?: \[\w+\])?: Cannot find (?:module|package) |.*cannot load such file -- .*\(LoadError\)|` +
@@ -171,6 +174,7 @@ func CauseOf(reason string) Cause {
 	case !isExit && strings.Contains(reason, command.ErrTooLarge.Error()),
 		isStart && strings.Contains(reason, syscall.E2BIG.Error()),
 		strings.HasPrefix(reason, command.TerminalFailure),
+		strings.HasPrefix(reason, cutOutputReason),
 		strings.HasPrefix(reason, joberr.ErrFinal.Error()),
 		strings.HasPrefix(reason, legacyFinalText),
 		permanentReason.MatchString(reason):
