@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -204,7 +203,7 @@ func (w *historyWalk) rejoin() {
 // restore fails one.
 func (w *historyWalk) isDeletable(n *virtualNode, j *historyJob) bool {
 	row, found := w.rowAt(n, j)
-	return found && !strings.HasPrefix(row.Err, jobs.ObsoleteReason)
+	return found && !hasFailedAsObsolete(row)
 }
 
 // awaitDeletion takes steps until both nodes have deleted the jobs that have completed so far.
