@@ -65,6 +65,11 @@ func (o *initRequest) run() (r initReport, err error) {
 		defer func() { r.Exit.Changed = changes() }()
 	}
 
+	outputs, err := openOutputs()
+	if err != nil {
+		return r, err
+	}
+
 	shrinkResidentSet()
 	var pid int
 	started := make(chan struct{})
@@ -78,9 +83,10 @@ func (o *initRequest) run() (r initReport, err error) {
 		return r, err
 	}
 
+	outputs.closeWriters()
 	r.Exit = watchProgram(pid, m, stop)
 	if !r.Exit.Stopped && r.Exit.Limit == "" {
-		o.watchChildren(&r.Exit, pid, m, stop)
+		o.watchChildren(&r.Exit, pid, outputs, m, stop)
 	}
 
 	var reaped syscall.Rusage
@@ -93,22 +99,29 @@ func (o *initRequest) run() (r initReport, err error) {
 	return r, nil
 }
 
+// openOutputs adds read ends to the program's stdout and stderr. They are never read, but show whether a writer remains.
+// A scan of the processes would miss one that keeps forking.
+func openOutputs() (*streams, error) {
+	s := &streams{stdout: pipe{write: programStdout}, stderr: pipe{write: programStderr}}
+	for _, p := range []*pipe{&s.stdout, &s.stderr} {
+		read, err := syscall.Open(fmt.Sprint("/proc/self/fd/", p.write), syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+		if err != nil {
+			return nil, fmt.Errorf("open the program's output: %w", err)
+		}
+		p.read = read
+	}
+	return s, nil
+}
+
 // watchChildren waits until no child of the exited program holds stdout or stderr. The children
 // that remain die with this process.
-func (o *initRequest) watchChildren(e *Exit, group int, m *meter, stop <-chan os.Signal) {
-	pipes := inodesOf(programStdout, programStderr)
+func (o *initRequest) watchChildren(e *Exit, group int, outputs *streams, m *meter, stop <-chan os.Signal) {
 	start, isStopped := time.Now(), false
-	for e.Limit == "" && reapZombies() {
-		children := inspectPipes(listDescendants(1))
-		if len(findHolders(children, pipes, group)) == 0 { // a holder may have forked and exited during the scan
-			children = inspectPipes(listDescendants(1))
-		}
-		holders := findHolders(children, pipes, group)
-
+	for e.Limit == "" && reapZombies() && outputs.hasWriters() {
 		isExpired := o.ChildWait > 0 && time.Since(start) >= o.ChildWait
-		if len(holders) == 0 || isStopped || isExpired {
-			e.Killed = names(holders)
-			e.IsStdoutHeld = len(findHolders(children, inodesOf(programStdout), group)) > 0
+		if isStopped || isExpired {
+			e.IsStdoutHeld, _ = outputs.pollWriters()
+			e.Killed = names(findHolders(inspectPipes(listDescendants(1)), outputs.inodes(), group))
 			return
 		}
 

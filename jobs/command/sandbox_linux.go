@@ -48,9 +48,6 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	}
 
 	stdout, stderr := s.stdout.takeWrite(), s.stderr.takeWrite()
-	defer stdout.Close()
-	defer stderr.Close()
-
 	var reply bytes.Buffer
 	p := exec.CommandContext(ctx, "/proc/self/exe", initArgument)
 	p.Args[0], p.Env, p.Stdout = "workmanager", []string{"GOMAXPROCS=2"}, &reply
@@ -72,6 +69,7 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	if err == nil {
 		err = p.Start()
 	}
+	_ = errors.Join(stdout.Close(), stderr.Close()) // only the program writes
 	if err != nil && ctx.Err() == nil {
 		return Exit{}, fmt.Errorf("%w: create namespaces: %w", ErrSandbox, err)
 	}
@@ -94,7 +92,8 @@ func runSandboxed(ctx context.Context, c Command, s *streams, childWait time.Dur
 	r.Exit.Stopped = r.Exit.Stopped && ctx.Err() != nil // a SIGTERM that the program itself sent to PID 1 does not count
 	// ctx ended while children of the exited program were still running, so they were killed. As in waitForChildren,
 	// the program then counts as stopped, unless the cause is a timeout and c.WaitChildren is false.
-	if len(r.Exit.Killed) > 0 && ctx.Err() != nil {
+	hasKilledChildren := len(r.Exit.Killed) > 0 || r.Exit.IsStdoutHeld
+	if hasKilledChildren && ctx.Err() != nil {
 		r.Exit.Stopped = r.Exit.Stopped || c.WaitChildren || context.Cause(ctx) != errTimeout
 	}
 

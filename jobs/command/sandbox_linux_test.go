@@ -149,6 +149,21 @@ func TestSandbox_waitsForChildrenAndListsChanges(t *testing.T) {
 	}
 }
 
+func TestSandbox_waitsForAChildThatKeepsForking(t *testing.T) {
+	const lines = 300
+	c := sandboxed(t, fmt.Sprintf(`relay() { [ $1 = 0 ] || { echo; relay $(($1 - 1)) & }; }; relay %d`, lines))
+	c.Path, c.Args[0] = "/bin/sh", "sh" // forks faster than bash
+	c.Sandbox.Processes = 2 * lines     // zombies count
+	c.Sandbox.Memory = 1 << 30
+
+	for range 5 {
+		got, err := (&Runner{ChildWait: time.Hour}).Capture(t.Context(), c, testLimits)
+		if err != nil || got.Output.Size() != lines {
+			t.Fatalf("got %+v, %v; want %d empty lines", got, err, lines)
+		}
+	}
+}
+
 func TestCapture_reportsAChildThatHoldsStdout(t *testing.T) {
 	commands := map[string]func(*testing.T, string) Command{
 		"plain":   func(t *testing.T, text string) Command { return script(t, text) },
@@ -157,7 +172,7 @@ func TestCapture_reportsAChildThatHoldsStdout(t *testing.T) {
 	isStdoutHeld := map[string]bool{
 		"":                true,
 		"2>/dev/null":     true,
-		"2>&1 >/dev/null": true,
+		"2>&1 >/dev/null": true, // the child's stderr is the program's stdout
 		"3>&1 >/dev/null": true,
 		">/dev/null":      false,
 		">&2":             false,

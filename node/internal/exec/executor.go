@@ -73,7 +73,7 @@ func (r *Result) Warning() string {
 	var parts []string
 	if len(r.Killed) > 0 {
 		parts = append(parts, fmt.Sprintf("killed %s, which %s", joinNames(r.Killed), held))
-	} else if r.HasSurvivor {
+	} else if r.HasSurvivor || r.isStdoutHeld {
 		parts = append(parts, "ignored further output of a process that "+held)
 	}
 	if len(r.KilledInGroup) > 0 {
@@ -84,12 +84,10 @@ func (r *Result) Warning() string {
 
 // CheckOutput returns a Permanent *Failure if a child that could still write to stdout was killed or ignored.
 func (r *Result) CheckOutput() error {
-	children := r.Warning() // empty if the child has ended by itself at the last moment
-	if !r.isStdoutHeld || children == "" {
+	if !r.isStdoutHeld {
 		return nil
 	}
-
-	return NewFailure(cutOutputReason+children+"; make the program wait for its children, or redirect their output", r, nil)
+	return NewFailure(cutOutputReason+r.Warning()+"; make the program wait for its children, or redirect their output", r, nil)
 }
 
 // joinNames lists the first few names, and counts the rest.
