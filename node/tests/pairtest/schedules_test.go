@@ -65,6 +65,7 @@ var scheduleScenarios = []scenario{
 		p.x.setHourly("old")
 		p.x.addReportVersion("1")
 		p.y.crash()
+		p.await("the peer has noticed the crash", func() bool { return !p.x.pair.Connected() }) // or it would suspect a twin
 		p.x.addReportVersion("2")
 		p.x.setClock(50 * time.Second)
 		p.x.setHourly("new")
@@ -75,6 +76,7 @@ var scheduleScenarios = []scenario{
 		p.y.start()
 		p.sleep(100 * time.Millisecond)
 		p.x.releaseFeedWrite()
+		p.require(p.y.pair.Connected(), "%s cannot ask its peer", p.y)
 
 		p.y.setHourly("old")
 		p.y.putSchedule("report", cron.Spec{Cron: "@daily", Zone: "UTC", Kind: "report@2"})
