@@ -36,7 +36,8 @@ func (p *virtualPair) awaitDeleted(what string, ids []jobs.ID) {
 // flood makes the disk of n too small, and submits consumed results for a multiple of the minimum retention.
 func (n *virtualNode) flood() (stop func()) {
 	old := n.addConsumed(100)
-	stop = n.p.repeat(sparedMinimum/4, func() { n.addConsumed(20) })
+	// A batch is unconsumed for a moment, so it must stay well below a tenth of all jobs.
+	stop = n.p.repeat(sparedMinimum/40, func() { n.addConsumed(2) })
 	n.diskBytes.Store(64 << 10) // even an empty database is over budget
 	n.p.awaitDeleted("the consumed results", old)
 	n.p.sleep(3 * sparedMinimum)
