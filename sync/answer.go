@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"workmanager/jobs"
-	"workmanager/jobs/blobstore"
 	"workmanager/sync/wire"
 )
 
@@ -72,12 +71,6 @@ func (co *core) read(ctx context.Context, req wire.Request) (wire.Reply, error) 
 		var err error
 		if c, err = co.store.Feed(ctx, q); err != nil {
 			return wire.Reply{}, fmt.Errorf("read the feed for node %s: %w", req.Node, err)
-		}
-	}
-
-	if req.ProtoMax < wire.ProtoInputs { // the peer would park a medium input with its row, and fetch it all the same
-		for i := range c.Rows {
-			c.Rows[i].Small = blobstore.OnlySmall(c.Rows[i].Small)
 		}
 	}
 

@@ -48,7 +48,6 @@ type follower struct {
 	wake  chan struct{} // capacity 1: the peer is reachable, send a request now
 
 	cancelReply atomic.Pointer[context.CancelCauseFunc] // cancels the latest reply whose hello was recorded
-	probedBoot  jobs.ID                                 // see probeAge; only one reply is read at a time
 }
 
 // followNow makes the follower send a request at once.
@@ -260,7 +259,7 @@ func (f *follower) get(ctx context.Context, addr string, request wire.Request, o
 	if resp.StatusCode != http.StatusOK {
 		return wire.Reply{}, readRefusal(resp)
 	}
-	return f.readReply(ctx, addr, resp.Body, onFrame)
+	return f.readReply(ctx, resp.Body, onFrame)
 }
 
 var (
@@ -275,7 +274,7 @@ var frameReaders = sync.Pool{New: func() any { return wire.NewFrameReader(nil) }
 
 // readReply reads a reply to its end, and calls onFrame after it has recorded each earlier frame. Of several hellos,
 // the last counts.
-func (f *follower) readReply(ctx context.Context, addr string, body io.Reader, onFrame func()) (wire.Reply, error) {
+func (f *follower) readReply(ctx context.Context, body io.Reader, onFrame func()) (wire.Reply, error) {
 	var reply wire.Reply
 	var rows wire.RowDecoder
 	frames := frameReaders.Get().(*wire.FrameReader)
@@ -302,7 +301,6 @@ func (f *follower) readReply(ctx context.Context, addr string, body io.Reader, o
 		switch kind {
 		case wire.KindHello:
 			if reply.Hello, err = wire.DecodeHello(payload); err == nil {
-				f.probeAge(ctx, addr, reply.Hello.Identity)
 				hasHello, err = true, f.core.recordHello(ctx, &reply.Hello)
 				if err != nil {
 					f.core.yieldIfTooOld(reply.Hello.Node, err)

@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync/atomic"
 
-	"workmanager/jobs"
 	"workmanager/sync/wire"
 )
 
@@ -16,8 +14,6 @@ type pairing struct {
 	isJoining bool // Config.Join has an address
 	store     Store
 	log       *slog.Logger
-
-	tooOldBoot atomic.Pointer[jobs.ID] // see probeAge
 }
 
 // Paired reports whether there is a peer, or one is configured.
@@ -45,7 +41,7 @@ func (p *pairing) checkIdentity(id wire.Identity) *wire.Refusal {
 		return wire.Refusef(wire.RefusedSameNode, "two nodes are named %s; give one of them a different --name", id.Node)
 	case known != "" && id.Node != known:
 		return wire.Refusef(wire.RefusedStranger, "node %s is already paired with node %s; %s is a third node", p.me.Node, known, id.Node)
-	case p.isTooOld(id):
+	case id.ProtoMax < wire.ProtoMin:
 		return wire.Refusef(wire.RefusedTooOld, "node %s is too old to pair with node %s; stop node %[1]s, and upgrade it", id.Node, p.me.Node)
 	}
 	return nil

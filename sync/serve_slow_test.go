@@ -127,7 +127,7 @@ func TestServe_replyOutlastsAPauseOfTheLink(t *testing.T) {
 		}
 		defer res.Body.Close()
 		time.Sleep(maxReplyPause)
-		reply, err := b.follower.readReply(t.Context(), "", res.Body, func() {})
+		reply, err := b.follower.readReply(t.Context(), res.Body, func() {})
 		if err != nil || len(reply.Rows) != 1000 {
 			t.Errorf("got %d rows, %v; want 1000", len(reply.Rows), err)
 		}

@@ -193,7 +193,7 @@ func TestServe_peer(t *testing.T) {
 			return wire.Reply{}, res
 		}
 		y := newShelved("b", 2, c.now) // reads as the peer does
-		reply, err := y.follower.readReply(t.Context(), "", bufio.NewReader(res.Body), func() {})
+		reply, err := y.follower.readReply(t.Context(), bufio.NewReader(res.Body), func() {})
 		if err != nil {
 			t.Fatalf("%s: %v", target, err)
 		}

@@ -1,9 +1,7 @@
 package sync
 
 import (
-	"context"
 	"errors"
-	"net/http"
 	"time"
 
 	"workmanager/jobs"
@@ -15,37 +13,6 @@ import (
 
 // tooOldSilenceLimit is how long a refused peer counts as answering. It spans several of either node's retries.
 const tooOldSilenceLimit = 5 * backoffMax
-
-// isTooOld reports whether a node is known to be too old to be the peer.
-func (p *pairing) isTooOld(id wire.Identity) bool {
-	boot := p.tooOldBoot.Load()
-	hasFailedProbe := boot != nil && *boot == id.Boot
-	return id.ProtoMax < wire.ProtoMin || hasFailedProbe
-}
-
-// probeAge finds out, once per boot of the peer, whether it is too old although it has protocol 6. Such a release lacks
-// PullTopic. Without a clear answer, the next hello repeats the probe.
-func (f *follower) probeAge(ctx context.Context, addr string, id wire.Identity) {
-	if id.ProtoMax != wire.ProtoMin || id.Boot == f.probedBoot {
-		return
-	}
-
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), queryTimeout) // on a slow link, the reply may time out first
-	defer cancel()
-	resp, err := f.net.send(ctx, http.MethodPost, f.net.url(addr, "/peer/query"), queryCall{caller: f.net.caller, Topic: PullTopic, Arg: `{"top":0}`})
-	if err != nil {
-		return
-	}
-	defer resp.Body.Close() //nolint:errcheck // read-only
-
-	switch resp.StatusCode {
-	case http.StatusNotFound:
-		f.core.pair.tooOldBoot.Store(&id.Boot)
-		f.probedBoot = id.Boot
-	case http.StatusOK, http.StatusUnprocessableEntity:
-		f.probedBoot = id.Boot
-	}
-}
 
 // yieldIfTooOld leaves the jobs to the named node if err refuses it as too old, unless it is a stranger.
 func (co *core) yieldIfTooOld(node string, err error) {

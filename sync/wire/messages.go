@@ -15,10 +15,8 @@ import (
 // Protocol versions. Fields are only ever added, each with a new key and a zero value that
 // preserves the earlier meaning. A release raises ProtoMax, so that later ones can recognize it.
 const (
-	ProtoMin = 6 // the highest version of 0.17.0
-	ProtoMax = ProtoInputs
-
-	ProtoInputs = 7 // rows carry medium inputs, which an older peer fetches
+	ProtoMin = 7 // the highest version of 0.18.0
+	ProtoMax = 8
 )
 
 // Identity identifies a node in every request and reply.

@@ -4662,4 +4662,4 @@ function lowerASCII(text) {
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.18.0";
+export const VERSION = "0.19.0";

@@ -89,10 +89,9 @@ func TestFleet_bothNodesSendEqualLaunchRequests(t *testing.T) {
 	}
 }
 
-// releaseSpecific matches the user data that may differ between releases: the hash of the binary,
-// and the timer after a reboot, which 0.17.0 lacks. Since the hash always differs, EC2 refuses a
-// token that the other release has used, and the scheduler takes another slot (TestScheduler_other_version).
-var releaseSpecific = regexp.MustCompile(`sum='[0-9a-f]{64}'|\n\[Install\]\nWantedBy=timers.target\n|# After a reboot.*\nsystemctl enable .*\n`)
+// releaseSpecific matches the user data that may differ between releases: the hash of the binary. Since it always differs,
+// EC2 refuses a token that the other release has used, and the scheduler takes another slot (TestScheduler_other_version).
+var releaseSpecific = regexp.MustCompile(`sum='[0-9a-f]{64}'`)
 
 // describedImage is EC2's description of an image with a root volume of 8 GiB.
 const describedImage = `<DescribeImagesResponse><imagesSet><item><imageId>ami-1</imageId><rootDeviceName>/dev/sda1</rootDeviceName>

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/tests/e2e/harness"
 	"workmanager/web/api"
@@ -95,41 +94,6 @@ func TestUpgrade_quarantineHoldsBackTheResultsOfTheLastRelease(t *testing.T) {
 	if got := p.a.consumeAll(); !strings.Contains(got, id) {
 		t.Errorf("got the results %s, want %s", got, id)
 	}
-	p.equal()
-}
-
-// Guarantee: failing-jobs.
-func TestUpgrade_lastReleaseRetriesAJobWhoseInputOnlyItsPeerHasKept(t *testing.T) {
-	p := besideLastRelease(t)
-	input := fileSized("in")
-	fail := func() string {
-		id := p.a.SubmitBoth(input)
-		lease, _ := p.a.Take("x", "")
-		p.a.Must(http.StatusOK, "DELETE", lease+"?final=true&reason=broken", nil)
-		return id
-	}
-	failed := []string{fail(), fail()}
-	retry := func(at *pairNode, id string) {
-		at.Must(http.StatusOK, "POST", "/v1/jobs/"+id+"/retry", nil)
-		lease, r := at.Take("x", "")
-		if string(r.Body) != input {
-			t.Errorf("node %s has leased the job with %d bytes of input, want %d", at.label, len(r.Body), len(input))
-		}
-		at.Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
-	}
-
-	// The deadlines are local to each node, so they can be moved into the past.
-	for _, n := range p.nodes() {
-		n.leave()
-		execute(t, n.Dir, "UPDATE tasks SET due = 1 WHERE due IS NOT NULL")
-		n.up()
-	}
-	p.awaitRedundant()
-	harness.Poll(t, harness.SyncTimeout, "node b has deleted its copy", func() string {
-		return strings.Join(jobstest.Must(filepath.Glob(filepath.Join(p.b.Dir, "content", "??", "*"))), " ")
-	})
-	retry(p.b, failed[0])
-	retry(p.a, failed[1])
 	p.equal()
 }
 

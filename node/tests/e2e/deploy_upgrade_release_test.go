@@ -27,7 +27,7 @@ import (
 )
 
 // lastRelease is the commit of the last release.
-const lastRelease = "6db6954d"
+const lastRelease = "9b260349"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -88,8 +88,6 @@ func TestUpgrade_lastReleaseFinishesTheWorkAfterARollback(t *testing.T) {
 	p.finishWork()
 }
 
-// The workers of the last release expect only inputs of up to 4 KiB in a batch of leases.
-//
 // Guarantee: deployment.
 func TestUpgrade_workersOfTheLastReleaseGetMediumInputs(t *testing.T) {
 	tier.Long(t)
@@ -167,6 +165,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{"0.14.0", "edeed75c", releaseFeatures, []string{"--keep-inputs"}},
 		{"0.15.0", "a8a76005", releaseFeatures, []string{"--keep-inputs"}},
 		{"0.16.0", "ff23bc86", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.17.0", "6db6954d", releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.release, func(t *testing.T) {
 			t.Parallel()

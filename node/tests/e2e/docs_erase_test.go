@@ -168,7 +168,6 @@ func TestUpgrade_purgeAndDefaultsBesideTheLastRelease(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	p := newReleasePair(t, map[string]string{"a": buildCommit(t, lastRelease)})
-	older, newer := p.a, p.b
 
 	for _, n := range p.nodes() {
 		id := n.SubmitWith("k", "retries=0", "photo")
@@ -184,13 +183,13 @@ func TestUpgrade_purgeAndDefaultsBesideTheLastRelease(t *testing.T) {
 	awaitErased(t, filepath.Join(p.closed.data, "b"))
 
 	p.as("operator", p.closed.b).PutJSON("/v1/kinds/k/limit", `{"concurrency":3,"default_retries":7}`)
-	newer.PutJSON("/v1/schedules/s", `{"cron":"@yearly","kind":"k"}`)
+	p.b.PutJSON("/v1/schedules/s", `{"cron":"@yearly","kind":"k"}`)
 	p.awaitRedundant()
-	for n, want := range map[*pairNode]int{older: jobs.DefaultRetries, newer: 7} {
+	for _, n := range p.nodes() {
 		var job api.Job
 		harness.Decode(t, n.Must(http.StatusCreated, "POST", "/v1/schedules/s/run", nil), &job)
-		if limit := n.Must(http.StatusOK, "GET", "/v1/kinds/k/limit", nil); job.Retries != want || !bytes.Contains(limit.Body, []byte(`"concurrency":3`)) {
-			t.Errorf("node %s: got %d retries and the limit %v, want %d and a concurrency of 3", n.label, job.Retries, limit, want)
+		if limit := n.Must(http.StatusOK, "GET", "/v1/kinds/k/limit", nil); job.Retries != 7 || !bytes.Contains(limit.Body, []byte(`"concurrency":3`)) {
+			t.Errorf("node %s: got %d retries and the limit %v, want 7 and a concurrency of 3", n.label, job.Retries, limit)
 		}
 	}
 	p.awaitRedundant()

@@ -185,7 +185,7 @@ func TestDjango_sharesJobsWithTheLastRelease(t *testing.T) {
 	released := current
 	released.dir = t.TempDir()
 	commit := needCommit(t, lastRelease)
-	for _, source := range []string{"node/e2e/testdata/django_site", "web/clients"} { // that release's paths
+	for _, source := range []string{"node/tests/e2e/testdata/django_site", "web/clients"} { // that release's paths
 		harness.OutputIn(t, jobstest.Path(), `git archive "$1" | tar -x -C "$2"`, commit+":"+source, released.dir)
 	}
 	for _, sites := range [][2]djangoSite{{released, current}, {current, released}} {

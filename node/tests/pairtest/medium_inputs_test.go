@@ -7,7 +7,6 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
-	"workmanager/sync/wire"
 )
 
 // submitMedium submits a new job with a medium input.
@@ -49,19 +48,6 @@ func TestMediumInputs_reachThePeer(t *testing.T) {
 					n.requireInput(j, i >= inline)
 				}
 			}
-		}},
-		{name: "as a file at a peer with protocol 6", run: func(p *virtualPair) {
-			p.y.protocol = wire.ProtoInputs - 1
-			p.y.restart()
-			p.settle()
-
-			j := p.x.submitMedium()
-			p.require(j.isOnBoth, "the job is on one disk")
-			p.y.requireInput(j, true)
-
-			p.y.replaceDisk()
-			p.settle()
-			p.y.requireInput(j, true)
 		}},
 	})
 }

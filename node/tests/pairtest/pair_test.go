@@ -180,24 +180,23 @@ type virtualNode struct {
 	cfg    node.Config
 	client *client.Client
 
-	stop         func()       // nil while the node is down
-	runErr       error        // the result of Run, after stop
-	clockOffset  atomic.Int64 // a time.Duration
-	readDelay    atomic.Int64 // a time.Duration; see setReadDelay
-	diskBytes    atomic.Int64 // if not 0, the size of the disk; the free space stays large
-	disk         *sizedDisk   // if not nil, replaces diskBytes and isShort
-	lastFreeze   atomic.Pointer[timeSpan]
-	fuse         fuse
-	isFull       atomic.Bool  // the disk is just within its reserve
-	isShort      atomic.Bool  // the disk is within half of its reserve
-	uplink       link         // to the peer
-	protocol     int          // announced from the next start; 0 means the newest
-	lacksQueries atomic.Bool  // the node knows no topic of a query
-	dsn          string       // more options for the store, from the next start
-	log          *slog.Logger // if not nil, the log from the next start
-	cloud        *ec2test.EC2 // if not nil, the cloud of its fleet from the next start
-	startedAt    time.Time
-	gossip       *memnet.Transport // nil without a gossip address
+	stop        func()       // nil while the node is down
+	runErr      error        // the result of Run, after stop
+	clockOffset atomic.Int64 // a time.Duration
+	readDelay   atomic.Int64 // a time.Duration; see setReadDelay
+	diskBytes   atomic.Int64 // if not 0, the size of the disk; the free space stays large
+	disk        *sizedDisk   // if not nil, replaces diskBytes and isShort
+	lastFreeze  atomic.Pointer[timeSpan]
+	fuse        fuse
+	isFull      atomic.Bool  // the disk is just within its reserve
+	isShort     atomic.Bool  // the disk is within half of its reserve
+	uplink      link         // to the peer
+	protocol    int          // announced from the next start; 0 means the newest
+	dsn         string       // more options for the store, from the next start
+	log         *slog.Logger // if not nil, the log from the next start
+	cloud       *ec2test.EC2 // if not nil, the cloud of its fleet from the next start
+	startedAt   time.Time
+	gossip      *memnet.Transport // nil without a gossip address
 
 	mu        sync.Mutex               // guards the rest
 	pipes     *pipeListener            // nil while the node is down
@@ -257,10 +256,6 @@ func (n *virtualNode) open() {
 			<-pipes.closed
 		}
 		if n.writeRefusal(w, r) {
-			return
-		}
-		if r.URL.Path == "/peer/query" && n.lacksQueries.Load() {
-			http.NotFound(w, r)
 			return
 		}
 		n.p.limitChunk(r)

@@ -12,15 +12,13 @@ import (
 )
 
 // startTooOld starts n as a node that its peer must refuse.
-func (n *virtualNode) startTooOld(protocol int) {
-	n.protocol = protocol
-	n.lacksQueries.Store(true)
+func (n *virtualNode) startTooOld() {
+	n.protocol = wire.ProtoMin - 1
 	n.start()
 }
 
 func (n *virtualNode) startUpgraded() {
 	n.protocol = 0
-	n.lacksQueries.Store(false)
 	n.start()
 }
 
@@ -70,24 +68,23 @@ func (p *virtualPair) workOffBacklogAndUpgrade(backlog []*programJob) {
 // Guarantee: deployment.
 func TestTooOld_noJobRunsTwice(t *testing.T) {
 	t.Parallel()
-	var scenarios []scenario
-	for name, protocol := range map[string]int{"an older protocol": wire.ProtoMin - 1, "no query for pulls": wire.ProtoMin} {
-		scenarios = append(scenarios, scenario{name: name + ", at a start", run: func(p *virtualPair) {
+	runOnNewPairs(t, []scenario{
+		{name: "at a start", run: func(p *virtualPair) {
 			backlog := []*programJob{p.x.submitNew(), p.y.submitNew()}
 			p.x.crash() // an old release leaves no mark
 			p.y.crash()
-			p.y.startTooOld(protocol)
+			p.y.startTooOld()
 			p.x.start()
 			p.workOffBacklogAndUpgrade(backlog)
-		}}, scenario{name: name + ", while the node is alone", run: func(p *virtualPair) {
+		}},
+		{name: "while the node is alone", run: func(p *virtualPair) {
 			backlog := []*programJob{p.x.submitNew(), p.y.submitNew()}
 			p.y.crash()
 			p.x.requireStateAfter(loneStartTime, peersync.StateAlone)
-			p.y.startTooOld(protocol)
+			p.y.startTooOld()
 			p.workOffBacklogAndUpgrade(backlog)
-		}})
-	}
-	runOnNewPairs(t, scenarios)
+		}},
+	})
 }
 
 // Guarantee: deployment.
@@ -97,7 +94,7 @@ func TestTooOld_waitStartsWhenThePeerFallsSilent(t *testing.T) {
 	runOnNewPairs(t, []scenario{{name: "after a long refusal", run: func(p *virtualPair) {
 		j := p.x.submitNew()
 		p.y.crash()
-		p.y.startTooOld(wire.ProtoMin)
+		p.y.startTooOld()
 		p.x.requireStateAfter(handoverWait+time.Minute, peersync.StateBehind)
 		p.x.requireRefusal()
 

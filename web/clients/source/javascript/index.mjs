@@ -21,4 +21,4 @@ export { FakeClient } from "./fake.mjs";
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.18.0";
+export const VERSION = "0.19.0";

@@ -30,9 +30,9 @@ def send(value, module=workmanager):
     return queue.output(queue.submit("echo", value))
 
 
-def output_of(value):
+def output_of(value, module=workmanager):
     """Return the output of a handler that returns a value."""
-    queue = workmanager.FakeClient({"make": lambda job: value})
+    queue = module.FakeClient({"make": lambda job: value})
     return queue.output(queue.submit("make"))
 
 
@@ -44,7 +44,7 @@ class Case(unittest.TestCase):
         """Check that a submit refuses a value, and that as a result it has the bytes of the last release."""
         for _ in range(2):
             self.assertRaisesRegex(TypeError, problem, send, value)
-        self.assertEqual(output_of(value), send(value, released))
+        self.assertEqual(output_of(value), output_of(value, released))
 
 
 class Customer(SQLModel, table=True):
@@ -332,7 +332,7 @@ class Generated(Case):
 
     def compare(self, adapter, model):
         """Check a submit against what a handler would read of the model's form, and return the outcome."""
-        body = send(model, released)
+        body = output_of(model, released)
         self.assertEqual(output_of(model), body)
         try:
             read = adapter.validate_json(body)
