@@ -107,7 +107,7 @@ function changedDefaults(limit, texts) {
 
 /** @param {{url: string, limit: Limit}} props */
 function LimitForm({ url, limit }) {
-  const [concurrency, setConcurrency] = useState(String(limit.concurrency ?? ""));
+  const [concurrency, setConcurrency] = useState(String(limit.concurrency || ""));
   const [rate, setRate] = useState(limit.rate ?? "");
   const [fair, setFair] = useState(Boolean(limit.fair));
   const [defaults, setDefaults] = useState(defaultTexts(limit));

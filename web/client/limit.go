@@ -20,6 +20,9 @@ func (c *Client) Limit(ctx context.Context, kind string) (api.KindLimit, error) 
 
 // SetLimit replaces a kind's Concurrency, Rate and Fair, and returns the limit in effect. A default that is nil or zero
 // keeps its value, and a negative one is removed. SetLimit requires operator rights and is idempotent.
+//
+// While the kind has a limit, the node refuses a call that gives only defaults. To keep the limit, change what Limit
+// returns. To remove it in the same call, give a negative Concurrency.
 func (c *Client) SetLimit(ctx context.Context, kind string, limit api.KindLimit) (api.KindLimit, error) {
 	path := kindPath(kind, "limit")
 	if limit == (api.KindLimit{}) {
@@ -27,6 +30,9 @@ func (c *Client) SetLimit(ctx context.Context, kind string, limit api.KindLimit)
 	}
 
 	body := limitJSON{KindLimit: limit}
+	if n := limit.Concurrency; n != 0 {
+		body.Concurrency = new(max(n, 0))
+	}
 	if n := limit.DefaultRetries; n != nil {
 		body.DefaultRetries = nullIf(*n < 0, *n)
 	}
@@ -42,6 +48,7 @@ func (c *Client) SetLimit(ctx context.Context, kind string, limit api.KindLimit)
 // limitJSON is the body of a PUT. Its own fields hide the embedded fields of the same name.
 type limitJSON struct {
 	api.KindLimit
+	Concurrency       *int `json:"concurrency,omitempty"`
 	DefaultRetries    *any `json:"default_retries,omitempty"`
 	DefaultMaxBackoff *any `json:"default_max_backoff,omitempty"`
 	DefaultTimeout    *any `json:"default_timeout,omitempty"`

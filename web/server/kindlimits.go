@@ -3,11 +3,13 @@ package server
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 	"sync"
 
 	"workmanager/jobs"
+	"workmanager/web/api"
 	"workmanager/web/api/wire"
 	"workmanager/web/server/admission"
 	"workmanager/web/server/auth"
@@ -52,8 +54,24 @@ func (s *limitServer) serveLimit(h func(w http.ResponseWriter, r *http.Request, 
 		if l.Defaults.MaxBackoff > 0 {
 			out.DefaultMaxBackoff = shortDuration(l.Defaults.MaxBackoff)
 		}
+
+		if hasOnlyDefaults := !l.IsZero() && !hasLimit(&l); hasOnlyDefaults {
+			return s.transport.reply(w, r, defaultsReply{KindLimit: out})
+		}
 		return s.transport.reply(w, r, out)
 	}
+}
+
+// defaultsReply is the response for a kind that has only defaults. It names the concurrency, which is 0, so that a PUT
+// accepts it even if the kind has got a limit meanwhile.
+type defaultsReply struct {
+	Concurrency int `json:"concurrency"`
+	*api.KindLimit
+}
+
+// hasLimit reports whether l has one of the settings that every PUT replaces.
+func hasLimit(l *jobs.KindLimit) bool {
+	return l.Concurrency != 0 || l.Rate != (jobs.Rate{}) || l.Fair
 }
 
 // getLimit returns the limit that was set for exactly this kind.
@@ -67,19 +85,48 @@ func (s *limitServer) getLimit(_ http.ResponseWriter, r *http.Request, kind stri
 
 // limitBody is an api.KindLimit as a request, in which a default may be absent, null or a value.
 type limitBody struct {
-	Concurrency       int             `json:"concurrency"`
-	Rate              string          `json:"rate"`
-	Fair              bool            `json:"fair"`
-	DefaultRetries    json.RawMessage `json:"default_retries"`
-	DefaultMaxBackoff json.RawMessage `json:"default_max_backoff"`
-	DefaultTimeout    json.RawMessage `json:"default_timeout"`
+	Concurrency       *int            `json:"concurrency,omitempty"`
+	Rate              *string         `json:"rate,omitempty"`
+	Fair              *bool           `json:"fair,omitempty"`
+	DefaultRetries    json.RawMessage `json:"default_retries,omitempty"`
+	DefaultMaxBackoff json.RawMessage `json:"default_max_backoff,omitempty"`
+	DefaultTimeout    json.RawMessage `json:"default_timeout,omitempty"`
+}
+
+// checkKeepsLimit returns an error if b names a default and no limit, and so would remove the limit of old by mistake.
+func (b *limitBody) checkKeepsLimit(old *jobs.KindLimit) error {
+	namesLimit := b.Concurrency != nil || b.Rate != nil || b.Fair != nil
+	namesDefault := b.DefaultRetries != nil || b.DefaultMaxBackoff != nil || b.DefaultTimeout != nil
+	if namesLimit || !namesDefault || !hasLimit(old) {
+		return nil
+	}
+
+	keeping := *b
+	if old.Concurrency != 0 {
+		keeping.Concurrency = &old.Concurrency
+	}
+	if rate := old.Rate.String(); rate != "" {
+		keeping.Rate = &rate
+	}
+	if old.Fair {
+		keeping.Fair = &old.Fair
+	}
+	text, err := json.Marshal(keeping)
+	if err != nil {
+		return err
+	}
+
+	return errMissing("body", "concurrency", fmt.Sprintf(`a PUT replaces the limits of %s; to keep them, send %s; to remove them, add "concurrency":0`, old.Kind, text))
 }
 
 // apply sets the limits of l, and changes the defaults that b has.
 func (b *limitBody) apply(l *jobs.KindLimit) (err error) {
-	l.Concurrency, l.Fair = b.Concurrency, b.Fair
-	if b.Rate != "" {
-		if l.Rate, err = jobs.ParseRate(b.Rate); err != nil {
+	if b.Concurrency != nil {
+		l.Concurrency = *b.Concurrency
+	}
+	l.Fair = b.Fair != nil && *b.Fair
+	if b.Rate != nil && *b.Rate != "" {
+		if l.Rate, err = jobs.ParseRate(*b.Rate); err != nil {
 			return jobs.Invalid("body", "rate", "value_error.rate", "%v", err)
 		}
 	}
@@ -134,6 +181,9 @@ func (s *limitServer) setLimit(w http.ResponseWriter, r *http.Request, kind stri
 	caller, _ := auth.CallerOf(ctx) // unnamed on a node without tokens
 	l := jobs.KindLimit{Kind: kind, Defaults: old.Defaults, By: caller.Name}
 	if err := body.apply(&l); err != nil {
+		return l, err
+	}
+	if err := body.checkKeepsLimit(&old); err != nil {
 		return l, err
 	}
 	if l.ID, err = s.newID(ctx, ""); err != nil {

@@ -117,9 +117,16 @@ func TestDashboard_setsTheDefaultsOfAKind(t *testing.T) {
 		t.Errorf("got the limit %s, want %s", got, want)
 	}
 
+	// One save removes the limit and changes a default.
+	m.holds(time.Minute, `document.querySelector("#default_timeout").value === ""`)
+	m.fill("#concurrency", " ")
+	m.fill("#default_max_backoff", "5m"+kb.Enter)
+	m.says("#limits", "none now")
+	m.holds(time.Minute, `document.querySelector("#concurrency").value === ""`)
+
 	m.login("mara")
 	m.open("#/kind/mail")
-	m.says("#limits", "Default retries: 0. Default max backoff: 10m. An operator")
+	m.says("#limits", "None. Default retries: 0. Default max backoff: 5m. An operator")
 }
 
 func TestDashboard_retriesGroupsAndSchedules(t *testing.T) {

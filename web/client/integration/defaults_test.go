@@ -150,13 +150,13 @@ func TestDefaults_stayUntilTheyAreRemoved(t *testing.T) {
 		for _, step := range []struct{ method, body, want string }{
 			{"PUT", `{"concurrency":4,"default_retries":0,"default_max_backoff":600,"default_timeout":"90s"}`, `{"concurrency":4,` + defaults},
 			{"PUT", `{"fair":true}`, `{"fair":true,` + defaults},
-			{"DELETE", "", "{" + defaults},
+			{"DELETE", "", `{"concurrency":0,` + defaults},
 			{"PUT", `{"default_retries":101}`, "default_retries: 101 is not from 0 to 100"},
 			{"PUT", `{"default_max_backoff":0}`, "default_max_backoff: "},
 			{"PUT", `{"default_timeout":"31d"}`, "default_timeout: "},
 			{"PUT", `{"default_retry":1}`, "no such field"},
-			{"GET", "", "{" + defaults},
-			{"PUT", `{"default_retries":null,"default_timeout":null}`, `{"default_max_backoff":"10m"}`},
+			{"GET", "", `{"concurrency":0,` + defaults},
+			{"PUT", `{"default_retries":null,"default_timeout":null}`, `{"concurrency":0,"default_max_backoff":"10m"}`},
 			{"PUT", `{"default_max_backoff":null}`, `{}`},
 		} {
 			if _, got := send(t, c, step.method, "/v1/kinds/k/limit", step.body); !strings.Contains(got, step.want) {

@@ -50,6 +50,8 @@ func queueLimit(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		return term.Usagef("--kind NAME is required: the kind of the jobs to limit")
 	case c.Bool("clear") && setsLimit(c):
 		return term.Usagef("--clear cannot be used with --concurrency, --rate or --fair; to remove one limit, set it to 0")
+	case c.Int("concurrency") < 0:
+		return term.Usagef("invalid --concurrency %d; give a number such as 4, or 0 to remove this limit", c.Int("concurrency"))
 	case c.IsSet("rate") && strings.TrimSpace(c.String("rate")) == "":
 		return term.Usagef("--rate is empty; give a rate such as 100/1m, or 0 to remove it")
 	}
@@ -147,7 +149,7 @@ func setsLimit(c *cli.Context) bool {
 // result of parseDefaultFlags.
 func applyLimitFlags(c *cli.Context, cl *client.Client, kind string, defaults api.KindLimit) (api.KindLimit, error) {
 	if c.Bool("clear") {
-		return cl.SetLimit(c.Context, kind, defaults)
+		return cl.SetLimit(c.Context, kind, withExplicitConcurrency(defaults))
 	}
 
 	old, err := cl.Limit(c.Context, kind)
@@ -174,5 +176,13 @@ func applyLimitFlags(c *cli.Context, cl *client.Client, kind string, defaults ap
 		limit.Rate = ""
 	}
 
-	return cl.SetLimit(c.Context, kind, limit)
+	return cl.SetLimit(c.Context, kind, withExplicitConcurrency(limit))
+}
+
+// withExplicitConcurrency returns limit in the form in which client.SetLimit also sends a concurrency of 0.
+func withExplicitConcurrency(limit api.KindLimit) api.KindLimit {
+	if limit.Concurrency == 0 && limit != (api.KindLimit{}) {
+		limit.Concurrency = -1
+	}
+	return limit
 }

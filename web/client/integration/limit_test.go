@@ -1,0 +1,66 @@
+package integration
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+const limitPath = "/v1/kinds/k/limit"
+
+func TestLimit_putOfOnlyADefaultIsRefusedWithTheBodyToSend(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		for _, limit := range []string{`"concurrency":4`, `"rate":"100/1m"`, `"concurrency":4,"rate":"100/1m","fair":true`, `"fair":true`} {
+			for _, change := range []string{`"default_retries":7`, `"default_max_backoff":"10m"`, `"default_timeout":null`, `"concurrency":null,"default_timeout":90`} {
+				_, before := send(t, c, "PUT", limitPath, "{"+limit+"}")
+
+				status, refusal := send(t, c, "PUT", limitPath, "{"+change+"}")
+				if _, after := send(t, c, "GET", limitPath, ""); status != http.StatusUnprocessableEntity || after != before {
+					t.Fatalf("PUT {%s}: status %d, and the limit went from %s to %s", change, status, before, after)
+				}
+
+				advised := "{" + limit + "," + strings.TrimPrefix(change, `"concurrency":null,`) + "}"
+				if !strings.Contains(refusal, strings.ReplaceAll(advised, `"`, `\"`)) {
+					t.Errorf("the error does not show %s: %s", advised, refusal)
+				}
+				if status, after := send(t, c, "PUT", limitPath, advised); status != http.StatusOK || !strings.Contains(after, limit) {
+					t.Errorf("PUT %s: %d %s", advised, status, after)
+				}
+			}
+		}
+	})
+}
+
+func TestLimit_putOfASavedGetRestoresIt(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		for _, body := range []string{`{}`, `{"concurrency":4}`, `{"rate":"5/1s","default_retries":0}`, `{"concurrency":0,"default_retries":7}`} {
+			send(t, c, "PUT", limitPath, body)
+			_, saved := send(t, c, "GET", limitPath, "")
+			send(t, c, "PUT", limitPath, `{"concurrency":1,"rate":"1/1h","fair":true}`)
+
+			if status, got := send(t, c, "PUT", limitPath, saved); status != http.StatusOK || got != saved {
+				t.Errorf("PUT %s: %d %s", saved, status, got)
+			}
+		}
+	})
+}
+
+func TestSetLimit_onlyADefaultRemovesNoLimit(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		ctx := t.Context()
+		jobstest.Must(c.SetLimit(ctx, "k", api.KindLimit{Concurrency: 4}))
+		if got, err := c.SetLimit(ctx, "k", api.KindLimit{DefaultTimeout: 30}); jobs.CodeOf(err) != jobs.CodeInvalid {
+			t.Errorf("got %+v, %v; want a refusal", got, err)
+		}
+
+		got, err := c.SetLimit(ctx, "k", api.KindLimit{Concurrency: -1, DefaultTimeout: 30})
+		if err != nil || got != (api.KindLimit{DefaultTimeout: 30}) {
+			t.Errorf("with a negative concurrency: got %+v, %v", got, err)
+		}
+	})
+}
