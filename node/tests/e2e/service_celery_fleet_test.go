@@ -3,9 +3,7 @@
 package e2e
 
 import (
-	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
@@ -29,13 +27,4 @@ func TestCelery_fleetGoesFromZeroWorkersToZero(t *testing.T) {
 		"WORKMANAGER_CA="+filepath.Join(f.keys, "ca.crt"))
 	site.unittest("test_fleet")
 	f.awaitNoWorkers()
-
-	var warnings int64
-	for _, name := range []string{"a", "b"} {
-		log, _ := os.ReadFile(filepath.Join(f.data, name, "workers.log")) // a node may have launched no worker
-		warnings += int64(strings.Count(string(log), "may run again"))
-	}
-	if n := f.launches(); warnings == 0 || warnings > n {
-		t.Errorf("%d workers gave %d warnings that a task may run again, want one each", n, warnings)
-	}
 }

@@ -26,3 +26,10 @@ func TestCelery_forkedProcessesSendOverTLS(t *testing.T) {
 		"SITE_FORKS="+strconv.Itoa(tier.Rounds(100, 100, 1000)))
 	site.unittest("test_stops.Forks")
 }
+
+func TestCelery_kindsTimeoutIsAHardLimit(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_BINARY="+harness.Binary).unittest("test_timeouts")
+}

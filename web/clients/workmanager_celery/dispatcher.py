@@ -29,6 +29,7 @@ log = logging.getLogger("workmanager.celery")
 _RETRY_INTERVAL = 1.0  # seconds between requests that fail
 _MAX_SNOOZE = 30  # seconds; a job fails after 1,000 snoozes, which then take 8 hours
 _MAX_CHECK_AGE = 1.0  # a task that has waited longer than this is checked for a revocation again
+_KILL_DELAY = 5.0  # seconds from a soft limit that a job's timeout has shortened to the hard limit
 
 _SUCCEEDED = Outcome(Ending.SUCCEEDED)
 
@@ -38,12 +39,15 @@ _Result = TypeVar("_Result")
 class Dispatcher:
     """The private.Consumer and the delivery.Runner of one Celery worker. delivers is by kind, and may change."""
 
-    def __init__(self, controller: Controller, loop: Loop, delivers: Mapping[str, Deliver]) -> None:
+    def __init__(
+        self, controller: Controller, loop: Loop, delivers: Mapping[str, Deliver], is_handler_process: bool
+    ) -> None:
         self.reserve = leases.Reserve(leases.MAX_AHEAD if controller.may_lease_ahead() else 0)
         self.slots = Slots(self, loop, controller.pool_size, self.reserve)
         self._controller = controller
         self._loop = loop
         self._delivers = delivers
+        self._is_handler_process = is_handler_process
         self._deliveries: dict[str | None, Delivery] = {}  # those that Celery has, by delivery tag
         self._receivers = [
             (signals.task_received, self._on_received),
@@ -67,6 +71,9 @@ class Dispatcher:
 
     def consumes(self, kind: str) -> bool:
         return kind in self._delivers
+
+    def enforces_timeouts(self) -> bool:
+        return self._controller.has_hard_limits()
 
     def on_dropped(self, job: workmanager.Attempt) -> None:
         _start_thread(partial(self._follow_drop, job))
@@ -327,6 +334,18 @@ class Dispatcher:
         if delivery := self._deliveries.get(task.tag):
             task.watch(delivery.settle, delivery.job.attempt)
             delivery.request = task
+            if delivery.job.timeout:
+                self._apply_timeout(task, delivery.job.timeout)
+
+    def _apply_timeout(self, task: TaskRequest, timeout: float) -> None:
+        """Make a job's timeout the hard limit of a task that has no limit. In a handler process it caps any limit."""
+        hard, soft = task.time_limits()
+        if (hard or soft) and not self._is_handler_process:
+            return
+
+        if soft and soft >= timeout:  # the pool arms a hard limit only once the soft one has passed
+            soft, timeout = timeout, timeout + _KILL_DELAY
+        task.set_time_limits(min(hard or timeout, timeout), soft)
 
     def _on_revoked(self, request: Any, **_: Any) -> None:
         if delivery := self._deliveries.get(internals.tag_of(request)):

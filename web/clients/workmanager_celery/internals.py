@@ -35,10 +35,10 @@ _MAX_LOST_ATTEMPTS = 10  # MaxLostAttempts in jobs/attempts.go
 
 _STATE_NAMES = "reserved_requests revoked should_stop should_terminate task_ready"
 _REQUEST_NAMES = """_already_revoked _announce_revoked _apply_result _context acknowledged args cancel kwargs message
-    on_failure on_reject on_success on_timeout revoked send_event store_errors task terminate time_start"""
+    on_failure on_reject on_success on_timeout revoked send_event store_errors task terminate time_limits time_start"""
 _WORKER_NAMES = "app hostname signal_consumer_close start"
 _BUILT_WORKER_NAMES = """consumer.add_task_queue consumer.cancel_task_queue consumer.loop consumer.on_task_request
-    consumer.steps hub pool.active pool.is_green pool.limit prefetch_multiplier"""
+    consumer.steps hub pool.active pool.is_green pool.limit prefetch_multiplier soft_time_limit time_limit"""
 
 Command = Callable[..., Any]
 """The handler of a remote control command."""
@@ -203,6 +203,10 @@ class Controller:
     def is_prefork(self) -> bool:
         return isinstance(self._worker.pool, prefork.TaskPool)
 
+    def has_hard_limits(self) -> bool:
+        """Report whether the pool ends a task at its hard time limit."""
+        return self.is_prefork() or type(self._worker.pool).__module__ == "celery.concurrency.gevent"
+
     def may_lease_ahead(self) -> bool:
         """Report whether the pool and the settings allow prefetching. A multiplier of 0 means no limit."""
         # worker_disable_prefetch applies here, although Celery 5.6 logs that it ignores the setting for this broker.
@@ -305,6 +309,16 @@ class TaskRequest:
     def is_revoked(self) -> bool:
         """Report whether the task is revoked or has expired. If so, Celery stores that and sends task_revoked."""
         return bool(self._request.revoked())
+
+    def time_limits(self) -> tuple[float | None, float | None]:
+        """Return the hard and the soft limit: those of the message, or else of its task, or else of the worker."""
+        hard, soft = self._request.time_limits
+        task, worker = self._request.task, self._controller._worker
+        return hard or task.time_limit or worker.time_limit, soft or task.soft_time_limit or worker.soft_time_limit
+
+    def set_time_limits(self, hard: float, soft: float | None) -> None:
+        """Set the limits of this delivery. A retry does not inherit them, since it copies the message's headers."""
+        self._request.time_limits = hard, soft
 
     def watch(self, report: Callable[[Outcome], None], attempt: int) -> None:
         """Call report after Celery has handled the task's end. Any thread may call it, and the first call counts."""

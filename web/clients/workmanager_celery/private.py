@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import math
 import threading
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from typing import Any, Protocol
 
 import workmanager
@@ -20,9 +21,12 @@ __version__ = "0.19.0"
 
 GONE_STATUSES = (404, 409, 410)  # of a request for a job or an input that the nodes no longer have
 
+_RESTARTS_PER_TIMEOUT = 4
+
 # The client's __version__ cannot replace this check: old copies lack it, and copies from a checkout share ours.
 _NAMES = """_Failed _allow_follow_ups _append_cause _claim_handler_socket _decode_json _encode_result
-    _RESPONSE_TIMEOUT _Renewals _Request _ThreadRunner _Worker._admit _Worker._room _Worker.reconfigure _WorkerConfig
+    _HandlerProcess.restart_timeout _RESPONSE_TIMEOUT _Renewals _Request _ThreadRunner _Timer
+    _Worker._admit _Worker._room _Worker.reconfigure _WorkerConfig
     Client._matching_jobs Client._new_worker Client._request Client._try_nodes Client.submit_many
     Attempt._is_logged Attempt._is_quiet Attempt._log_template Attempt._start"""
 
@@ -51,6 +55,9 @@ class Consumer(Protocol):
     """Gets a Leaser's jobs. No method may block."""
 
     reserve: Reserve
+
+    def enforces_timeouts(self) -> bool:
+        """Report whether it ends a job at its timeout."""
 
     def accept(self, batch: list[Leased]) -> None:
         """Take jobs, and end each. A Snooze before begin releases a job as unstarted."""
@@ -81,6 +88,7 @@ class _BatchWorker(workmanager._Worker):
 
     def _leased(self, lease: workmanager._Lease) -> Leased:
         lease.job._is_quiet = True
+        lease.job._timer = workmanager._Timer(None, lease.job.cancelled)  # only Celery's pool can end a task
         download = None if len(lease.job.input) == lease.input_bytes else partial(self._load_input, lease)
         return Leased(lease.job, partial(self._end, lease), lease.not_found_at, download)
 
@@ -138,10 +146,24 @@ class Leaser:
         job._is_quiet = True  # Celery logs what becomes of a cancelled task
         results: SimpleQueue[object] = SimpleQueue()
         self._consumer.accept([Leased(job, results.put)])
-        result = results.get()
+        result = self._await_result(job, results)
         if isinstance(result, Exception):
             raise result
         return result
+
+    def _await_result(self, job: workmanager.Attempt, results: SimpleQueue[object]) -> object:
+        """Wait for a job's end, and meanwhile defer the worker's timeout if the consumer enforces that.
+
+        The worker's timer starts first. It would discard Celery's outcome, and retry a task whose errbacks have run.
+        """
+        if not (job.timeout and self._consumer.enforces_timeouts()):
+            return results.get()
+
+        while True:
+            with contextlib.suppress(Empty):
+                return results.get(timeout=job.timeout / _RESTARTS_PER_TIMEOUT)
+            if isinstance(self._worker, workmanager._HandlerProcess):
+                self._worker.restart_timeout(job)
 
     def watch_leases(self, add: OnTickets, replace: OnTickets) -> None:
         """Pass new tickets to add before their jobs start, and all tickets to replace at each renewal.

@@ -31,6 +31,7 @@ from .values import _Content, _encode, _is_encoding_result
 if TYPE_CHECKING:
     import asyncio  # slow to import, so each function that needs it imports it
 
+    from .handler_process import _HandlerProcess
     from .worker import _Worker
 
 # Times are in seconds.
@@ -81,7 +82,7 @@ class Attempt:
     _on_timeout: Callable[[], None] | None = field(default=None, init=False, repr=False)
     # workmanager_celery sets this, since Celery logs what becomes of a cancelled task.
     _is_quiet: bool = field(default=False, init=False, repr=False)
-    _worker: _Worker | None = field(default=None, init=False, repr=False)  # set if this process holds the lease
+    _worker: _Worker | _HandlerProcess | None = field(default=None, init=False, repr=False)  # set if it takes a start
     _timer: _Timer = field(init=False, repr=False)
 
     def __post_init__(self) -> None:

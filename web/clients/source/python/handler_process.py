@@ -32,6 +32,8 @@ from .execution import (
     _drop_tracebacks,
     _NewRunner,
     _Outcome,
+    _Start,
+    _StartCallback,
     _WorkerConfig,
 )
 from .timer import _TimerState
@@ -107,6 +109,8 @@ class _HandlerProcess:
         self._main_ready: _CallQueue | None = None  # set if the main thread is a slot
         self._main_seq: int | None = None  # of the main slot's latest job
         self._calls: dict[int, _Call] = {}  # by seq, until the outcome is sent
+        self._starts: dict[int, _StartCallback] = {}  # by seq, until the worker answers
+        self._is_reading = True  # an answer can still arrive
         self._sending = threading.Lock()  # keeps frames whole, and a job's progress before its outcome
 
     def run(self) -> None:
@@ -129,6 +133,33 @@ class _HandlerProcess:
         for thread in reader, *self._slots:
             if thread.done():
                 thread.result()
+
+    def report_start(self, job: Attempt, done: _StartCallback) -> None:
+        """Implement Attempt._start."""
+        seq = self._seq_of(job)
+        self._starts[seq] = done  # first, so that a cancel frame or the end of the frames cannot miss it
+        if seq and self._is_reading and not job.cancelled.is_set():
+            self._send_status("start", seq)
+        else:
+            job.cancelled.set()
+            self._answer_start(seq, "lease_ended")
+
+    def restart_timeout(self, job: Attempt) -> None:
+        """Restart a running job's timeout at the worker."""
+        self._send_status("begin", self._seq_of(job))
+
+    def _seq_of(self, job: Attempt) -> int:
+        """Return a job's seq, or 0 once its outcome is sent."""
+        return next((seq for seq, call in self._calls.copy().items() if call.job is job), 0)
+
+    def _answer_start(self, seq: int, answer: _Start) -> None:
+        if done := self._starts.pop(seq, None):
+            done(answer)
+
+    def _cancel(self, seq: int, reason: str = "") -> None:
+        if call := self._calls.get(seq):
+            call.cancel(reason)
+        self._answer_start(seq, "lease_ended")
 
     def _run_main_slot(self, ready: _CallQueue, reader: Future[None]) -> None:
         """Run handlers in this thread, and supervise in another."""
@@ -194,6 +225,10 @@ class _HandlerProcess:
                     self._handle_frame(frame, body)
                     del body
         finally:
+            self._is_reading = False
+            for seq in self._starts.copy():
+                self._cancel(seq)
+
             if self._main_ready is not None:
                 self._main_ready.put(None)
             for _ in self._slots:
@@ -202,8 +237,10 @@ class _HandlerProcess:
     def _handle_frame(self, frame: dict[str, Any], body: bytes) -> None:
         if frame["type"] == "job":
             self._accept(frame, body)
-        elif frame["type"] == "cancel" and (call := self._calls.get(frame["seq"])):
-            call.cancel(frame.get("reason", ""))
+        elif frame["type"] == "cancel":
+            self._cancel(frame["seq"], frame.get("reason", ""))
+        elif frame["type"] == "started":
+            self._answer_start(frame["seq"], "already_started" if frame.get("already_started") else "started")
 
     def _accept(self, frame: dict[str, Any], body: bytes) -> None:
         job = Attempt(
@@ -219,16 +256,21 @@ class _HandlerProcess:
             label=frame.get("label", ""),
             headers=frame.get("headers") or {},
         )
+        if frame.get("offers_start"):
+            job._worker = self
         if self._reports_begin and job.timeout:
             job._timer.on_change = partial(self._send_state, frame["seq"])
         call = _Call(self._config.handlers[job.kind], job, _handler_process_log)
         self._dispatch(frame["seq"], call)
 
     def _send_state(self, seq: int, state: _TimerState) -> None:
-        """Restart the job's timeout at the worker."""
+        self._send_status("begin" if state == "running" else "wait", seq)
+
+    def _send_status(self, frame_type: str, seq: int) -> None:
+        """Send a frame about a job, unless its outcome is sent."""
         with self._sending, contextlib.suppress(OSError):  # the worker is gone
             if seq in self._calls:
-                self._send(type="begin" if state == "running" else "wait", seq=seq)
+                self._send(type=frame_type, seq=seq)
 
     def _dispatch(self, seq: int, call: _Call) -> None:
         """Give a call to the main slot if that is free, and otherwise to another thread."""

@@ -49,7 +49,7 @@ def late(self: Any, *_: object) -> str:
     return "done"
 
 
-@app.task(bind=True, name="crash")
+@app.task(bind=True, name="crash", acks_late=True)
 def crash(self: Any) -> None:
     """Kill the main process, if the pool has no other."""
     support.record("run", self.request.id)

@@ -237,7 +237,6 @@ class RoundTrips(unittest.TestCase):
             chain = add.s(1, 2).set(queue="handled") | add.s(4).set(queue="handled")
             self.assertEqual(chain.delay().get(120), 7)
         self.assertEqual(worker.returncode, 0, worker.log())
-        self.assertEqual(worker.log().count("may run again"), 1, worker.log())
         jobs = client.jobs(kind="celery.handled")
         self.assertEqual([job["state"] for job in jobs], ["completed"] * 2)
 

@@ -1206,6 +1206,37 @@ class TimeoutTest(NodeTest):
 
 class HandlerProcessTest(unittest.TestCase):
     @mock.patch.object(workmanager._HandlerProcess, "take_socket")
+    def test_start_is_sent_only_if_offered_and_always_gets_an_answer(self, take_socket):
+        def handler(job):
+            answers = SimpleQueue()
+            job._start(answers.put)
+            return [answers.get(timeout=60), job.cancelled.is_set()]
+
+        def send(**frame):
+            worker.sendall(json.dumps({"seq": 1, **frame}).encode() + b"\n")
+
+        for offers_start, reply, want in [
+            (False, None, ["unsupported", False]),
+            (True, {"type": "started"}, ["started", False]),
+            (True, {"type": "started", "already_started": True}, ["already_started", False]),
+            (True, {"type": "cancel"}, ["lease_ended", True]),
+            (True, None, ["lease_ended", True]),
+        ]:
+            worker, take_socket.return_value = socket.socketpair()
+            with self.subTest(want=want), ThreadPoolExecutor() as pool, worker, worker.makefile("rb") as frames:
+                pool.submit(workmanager.Client().work, "a", handler)
+                frames.readline()
+                send(type="job", id="1", kind="a", name="", attempt=1, args=[], offers_start=offers_start)
+                if offers_start:
+                    self.assertEqual(json.loads(frames.readline()), {"type": "start", "seq": 1, "bytes": 0})
+                if reply:
+                    send(**reply)
+                worker.shutdown(socket.SHUT_WR)
+
+                self.assertEqual(json.loads(frames.readline())["type"], "done")
+                self.assertEqual(json.loads(frames.read()), want)
+
+    @mock.patch.object(workmanager._HandlerProcess, "take_socket")
     def test_interrupt_without_our_signals_releases_the_job(self, take_socket):
         worker, take_socket.return_value = socket.socketpair()
         job = {"type": "job", "seq": 1, "id": "1", "kind": "a", "name": "", "attempt": 1, "args": []}
