@@ -29,6 +29,9 @@ const (
 	JobAttemptVariable = "WORKMANAGER_JOB_ATTEMPT"
 )
 
+// errSignalled is the reason for releasing an attempt that may have been cut short; see canary.
+var errSignalled = errors.New("the stop signal reached the job's processes too; under systemd, set KillMode=mixed")
+
 // runJob executes a leased program job on a worker and reports the outcome. A job still waiting for a slot
 // when the context "leasing" ends is released. A failed job is not an error: runJob returns one only if a report
 // fails, ctx has ended, or the attempt ends with exec.ErrRelease.
@@ -71,6 +74,10 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		}
 
 		elapsed := time.Since(start)
+		if w.mayBeCut(ctx, result, err) && w.canary.hasDiedOfStop(leasing) {
+			err = fmt.Errorf("%w: %w", exec.ErrRelease, errSignalled)
+		}
+
 		if result == nil { // no program was started
 			job.Lease.SetUnstarted()
 			result = &exec.Result{Start: start, Exit: exec.Exit{Duration: elapsed}}
@@ -102,6 +109,8 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	case !isRefused && errors.Is(err, errNoSlot):
 	case !isRefused && errors.Is(err, handler.ErrBlocked):
 		log(slog.LevelWarn, "job released", "reason", handler.ErrBlocked)
+	case !isRefused && errors.Is(err, errSignalled):
+		log(slog.LevelWarn, "job released", "reason", errSignalled)
 	case isRefused || ctx.Err() != nil || errors.Is(err, exec.ErrRelease):
 		return err
 	case client.IsSnooze(err):
@@ -115,6 +124,15 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	}
 
 	return nil
+}
+
+// mayBeCut reports whether a signal to all processes could have caused the outcome of an attempt, which would otherwise
+// be reported. ctx is the attempt's context.
+func (w *programWorker) mayBeCut(ctx context.Context, result *exec.Result, err error) bool {
+	if result == nil || w.handlers != nil {
+		return false
+	}
+	return err == nil || ctx.Err() == nil
 }
 
 // attempt runs the program of a job in the directory of a slot.

@@ -39,6 +39,7 @@ func (e *ReportError) Unwrap() error { return e.Err }
 
 // Drive calls attempt while renewing the lease, and reports the outcome. The context of attempt
 // ends when the lease is lost. A result is reported even if ctx ends meanwhile: the work is done.
+// Renewals outlast ctx, so that no other worker gets the job while its program is still stopping.
 //
 // If the node lacks storage space for the output, Drive calls onNoRoom with the node's error, keeps the lease
 // and sends the output again, and fails the job after jobs.MaxOutputWait. If onNoRoom is nil, Drive
@@ -49,13 +50,18 @@ func (e *ReportError) Unwrap() error { return e.Err }
 // jobs.ErrOutputWait, the cause of ctx, or a *ReportError. The caller closes the result.
 func Drive(ctx context.Context, lease Lease, attempt func(context.Context) (*exec.Result, error), onNoRoom func(error)) error {
 	leased, cancelLease := context.WithCancelCause(ctx)
+	renewing, stopRenewing := context.WithCancel(context.WithoutCancel(ctx))
 	stopped := make(chan struct{})
 	renewal := time.AfterFunc(renewalDelay, func() {
 		defer close(stopped)
-		lease.Keep(leased, func() { cancelLease(ErrLeaseLost) })
+		lease.Keep(renewing, func() {
+			cancelLease(ErrLeaseLost)
+			stopRenewing()
+		})
 	})
 	defer func() {
 		cancelLease(nil)
+		stopRenewing()
 		if !renewal.Stop() {
 			<-stopped
 		}

@@ -70,6 +70,33 @@ func TestDrive_reportsOneOutcome(t *testing.T) {
 	}
 }
 
+// keptLease records when its renewals end.
+type keptLease struct {
+	fakeLease
+	keptUntil time.Time
+}
+
+func (l *keptLease) Keep(ctx context.Context, _ func()) {
+	<-ctx.Done()
+	l.keptUntil = time.Now()
+}
+
+func TestDrive_renewsUntilAStoppedProgramHasEnded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		lease := new(keptLease)
+		err := Drive(ctx, lease, func(ctx context.Context) (*exec.Result, error) {
+			<-ctx.Done()
+			time.Sleep(5 * time.Second)
+			return new(exec.Result), ctx.Err()
+		}, nil)
+		if early := time.Since(lease.keptUntil); early > 0 || lease.report != "release" {
+			t.Errorf("the renewals ended %s before the report %q (%v)", early, lease.report, err)
+		}
+	})
+}
+
 // fullLease refuses outputs until a given time.
 type fullLease struct {
 	fakeLease

@@ -38,7 +38,8 @@ type Registered struct {
 
 // Run leases program jobs while runHashJobs runs. runHashJobs returns when the context "leasing" ends, on a node's
 // command to drain (take no more jobs), or when idle. In the last two cases, running programs get drainTime to finish.
-// The end of ctx stops the programs. After a Spot notice, "leasing" ends at once and ctx later, so programs can finish.
+// The end of ctx stops the programs. After a signal or a Spot notice, "leasing" ends at once and ctx later, so programs
+// can finish.
 func (r Registered) Run(ctx, leasing context.Context, runHashJobs func(hashworker.Config) error) error {
 	log := r.Config.Log
 	busy := new(activity)
@@ -67,11 +68,13 @@ func (r Registered) Run(ctx, leasing context.Context, runHashJobs func(hashworke
 	err = runHashJobs(r.Config)
 	stopLeasing()
 	switch cause := context.Cause(leasing); {
-	case err != nil, ctx.Err() != nil, cause != nil && !errors.Is(cause, context.Canceled): // an error or a shutdown
+	case err != nil, ctx.Err() != nil, cause != nil && !errors.Is(cause, context.Canceled): // an error, or no grace
 		release()
 	case cause == nil: // drained or idle
 		log.Info("draining: running programs may finish", "within", drainTime)
 		defer time.AfterFunc(drainTime, release).Stop()
+	case busy.runningJobs() > 0:
+		log.Info(waitingMessage, "jobs", busy.runningJobs())
 	}
 	working.Wait()
 	return err

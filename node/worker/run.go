@@ -25,7 +25,7 @@ type Config struct {
 
 	Kinds      []Kind    // the program jobs to run instead of hash jobs
 	Handlers   *Handlers // if not nil, the handler processes whose jobs to run instead of hash jobs
-	Options    Options   // for Kinds and Handlers
+	Options    Options   // Registered uses only ShutdownTimeout and Hurry
 	Programs   bool      // if the token may not lease Kinds, enrol as a worker and continue as if Registered were set
 	EnrolName  string    // if not "", replaces Name in that case, since a worker token may be bound to a name
 	Registered bool      // run registered programs as well as hash jobs
@@ -42,14 +42,18 @@ func Run(parent context.Context, cfg Config) (err error) {
 	cl, log := cfg.Client, cfg.Log
 	parent, announceNotice := workloop.WithSpotNotice(parent)
 	ctx, stop := context.WithCancelCause(parent)
-	running, release := context.WithCancel(parent) // after a Spot notice, programs run until spotMargin before termination
+
+	// Programs run until the grace after a signal ends, or until spotMargin before a Spot termination.
+	running, release := cfg.Options.withGrace(parent)
+	cfg.Options.Hurry = running
+
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer release()
 	defer stop(nil)
 	if isRequested := cfg.SpotNotice || cfg.EC2; isRequested || awscloud.OnInstance() {
 		watching.Go(func() {
-			if at, ok := awaitSpotNotice(ctx, log, isRequested); ok {
+			if at, ok := awaitSpotNotice(running, log, isRequested); ok {
 				announceNotice()
 				stop(nil)
 				_ = ctxtime.Sleep(running, time.Until(at.Add(-spotMargin))) // release the jobs even if the sleep is interrupted

@@ -47,12 +47,38 @@ func (k Kind) RunsClientCommand() bool { return k.Command == "" }
 type Options struct {
 	// ShutdownTimeout is how long running programs may continue after the worker has stopped leasing.
 	ShutdownTimeout time.Duration
+	// Hurry, unless nil, ends ShutdownTimeout early when it is done.
+	Hurry context.Context
 	// AllowArgs passes a job's arguments to a Kind's Command as "$@".
 	AllowArgs bool
 	// SnoozeExit, if not 0, is the exit code with which a program snoozes its job.
 	SnoozeExit int
 
 	oomKills func() int64 // for tests; replaces exec.OOMKiller.Kills
+}
+
+// waitingMessage is logged when the grace of running jobs begins.
+const waitingMessage = "stopping: waiting for running programs to finish; a second signal stops them"
+
+// withGrace returns the context of the running jobs of a worker that stops leasing when ctx is done.
+func (o Options) withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	running, release := ctxtime.WithGrace(ctx, o.ShutdownTimeout)
+	if o.Hurry == nil {
+		return running, release
+	}
+
+	// Hurry may end just before ctx, and the worker must stop leasing first.
+	stop := context.AfterFunc(ctx, func() {
+		select {
+		case <-o.Hurry.Done():
+			release()
+		case <-running.Done():
+		}
+	})
+	return running, func() {
+		stop()
+		release()
+	}
 }
 
 // Work runs jobs of the given kinds, in one slot per core, until ctx is done or a timeout of cfg
@@ -83,15 +109,15 @@ func (w *programWorker) work(ctx context.Context, cfg hashworker.Config, run fun
 			}
 		}
 		if n := w.activity.runningJobs(); n > 0 && o.ShutdownTimeout > 0 {
-			cfg.Log.Info("waiting for running programs to finish; a second signal stops them at once", "jobs", n, "timeout", o.ShutdownTimeout)
+			cfg.Log.Info(waitingMessage, "jobs", n, "timeout", o.ShutdownTimeout)
 		}
 	})
 
-	running, release := ctxtime.WithGrace(ctx, o.ShutdownTimeout)
+	running, release := o.withGrace(ctx)
 	defer release()
 	stop(run(running, ctx, cfg.Cores))
 	if o.ShutdownTimeout > 0 && running.Err() != nil {
-		cfg.Log.Warn("shutdown timeout passed; stopped the remaining programs and released their jobs", "timeout", o.ShutdownTimeout)
+		cfg.Log.Warn("shutdown timeout passed or cut short; stopped the remaining programs and released their jobs", "timeout", o.ShutdownTimeout)
 	}
 	watching.Wait()
 
@@ -122,6 +148,7 @@ type programWorker struct {
 	prefetchTime time.Duration // if not 0, overrides the constant prefetchTime
 
 	activity  *activity
+	canary    canary
 	nodes     *workloop.Reachability
 	space     workspace
 	scheduler *scheduler
@@ -139,6 +166,11 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 		return err
 	}
 	defer func() { w.space.remove() }()
+
+	w.canary.log = w.log
+	w.canary.start()
+	defer w.canary.stop()
+
 	w.rotation = newRotation(w.kinds)
 	resources := client.Needs{Cores: n, Memory: exec.MachineMemory(), Arch: runtime.GOARCH}
 	w.scheduler = newScheduler(resources, w.rotation.Len, w.newSlot)
@@ -164,7 +196,7 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 			return sendReports(ctx, w.client, reports), nil
 		},
 	}
-	serving, stopServing := context.WithCancel(ctx)
+	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx)) // a job keeps its lease until its program has ended
 	var background, working sync.WaitGroup
 	background.Go(func() { w.renewer.run(serving, w.client, LeaseDuration/3) })
 	background.Go(func() {

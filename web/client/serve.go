@@ -19,8 +19,6 @@ import (
 )
 
 const (
-	// defaultShutdownTimeout ends before the 30 s after which Kubernetes kills a process.
-	defaultShutdownTimeout = 25 * time.Second
 	// minPollWait bounds the rate of requests of an idle pool that polls one kind at a time.
 	minPollWait = 50 * time.Millisecond
 	// leaseGrace is how long a stopping pool waits for the response to a lease request that will probably return jobs.
@@ -95,7 +93,7 @@ func (c *Client) ServeKinds(ctx context.Context, handlers map[string]Handler, o 
 		return serveWorker(ctx, socket, handlers, o)
 	}
 	o.Lease = cmp.Or(o.Lease, jobs.DefaultTaskLease)
-	o.ShutdownTimeout = cmp.Or(o.ShutdownTimeout, defaultShutdownTimeout)
+	o.ShutdownTimeout = cmp.Or(o.ShutdownTimeout, workloop.DefaultShutdownTimeout)
 
 	// Each context bounds one activity: leasing the requests for jobs, running the handlers, and background the
 	// renewal of leases. abandoned is done once the pool has given up on its stuck handlers.

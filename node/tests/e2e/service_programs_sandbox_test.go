@@ -161,7 +161,7 @@ func (s *sandboxSite) logs(p *harness.Process, want string) {
 func TestSandbox_workerExitsDuringProgram(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for name, left := range map[string]time.Duration{"SIGTERM": 0, "Spot, no time": 21 * time.Second, "Spot, in time": time.Hour} {
+	for name, left := range map[string]time.Duration{"SIGTERM": 0, "SIGTERM twice": 0, "Spot, no time": 21 * time.Second, "Spot, in time": time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newSandboxSite(t)
@@ -179,7 +179,7 @@ func TestSandbox_workerExitsDuringProgram(t *testing.T) {
 			}))
 			defer metadata.Close()
 			w := harness.Launch(t, "worker", s.as("worker", "env", "AWS_EC2_METADATA_DISABLED=false", "AWS_EC2_METADATA_SERVICE_ENDPOINT="+metadata.URL,
-				harness.Binary, "worker", "--registered", "--spot-notice", "--cores", "1")...)
+				harness.Binary, "worker", "--registered", "--spot-notice", "--shutdown-timeout", "1h", "--cores", "1")...)
 			id, finish := s.startBlocked()
 			next := s.submit("true")
 			chain, _, err := s.alice.Enqueue(t.Context(), client.Bytes([]byte("x")), 100_000, client.EnqueueOptions{})
@@ -187,10 +187,19 @@ func TestSandbox_workerExitsDuringProgram(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.awaitState(harness.UpTimeout, chain, jobs.StateCompleted)
-			want := jobs.StateQueued
-			if noticed.Store(left > 0); left == 0 {
+			if left == 0 {
 				w.Signal(syscall.SIGTERM)
-			} else if s.logs(w, "Spot notice"); left == time.Hour {
+				s.logs(w, "stopping")
+			} else {
+				noticed.Store(true)
+				s.logs(w, "Spot notice")
+			}
+
+			want := jobs.StateQueued
+			switch name {
+			case "SIGTERM twice":
+				w.Signal(syscall.SIGTERM)
+			case "SIGTERM", "Spot, in time":
 				harness.Pause(time.Second) // the program must survive this long
 				finish()
 				want = jobs.StateCompleted

@@ -81,7 +81,7 @@ func TestWorker_killInAJobsOwnCgroupCostsNoSlot(t *testing.T) {
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	w := harness.Launch(t, "worker", "sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, own,
 		harness.Binary, "worker", "--kind", "hold=sleep 600", "--kind", fmt.Sprintf("x=GROUP='%s'; %s", container, exhaustMemory),
-		"--node", n.URL(""), "--cores", "2", "--log-format", "text")
+		"--node", n.URL(""), "--cores", "2", "--log-format", "text", "--shutdown-timeout", "0")
 
 	n.AwaitJob(n.Submit("hold", ""), "running", func(j api.Job) bool { return j.State == "leased" })
 	n.AwaitJob(n.SubmitWith("x", "retries=0", ""), "failed", func(j api.Job) bool { return j.State == "failed" })

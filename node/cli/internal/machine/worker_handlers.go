@@ -3,16 +3,12 @@ package machine
 import (
 	"runtime"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/worker"
 )
-
-// handlerShutdownTimeout is the default of --shutdown-timeout with --handlers, as in the clients' work().
-const handlerShutdownTimeout = 25 * time.Second
 
 // workerHandlers returns the handler processes that the flags and arguments describe, or nil without --handlers.
 func workerHandlers(c *cli.Context) (*worker.Handlers, error) {

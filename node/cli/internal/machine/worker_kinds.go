@@ -10,6 +10,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/worker"
+	"workmanager/web/client/workloop"
 )
 
 // kindCommands collects the values of "worker --kind", which may be repeated.
@@ -67,9 +68,11 @@ func workerKinds(c *cli.Context) ([]worker.Kind, error) {
 // workerOptions returns the settings for running program jobs. kinds is the result of workerKinds.
 func workerOptions(c *cli.Context, kinds []worker.Kind) (worker.Options, error) {
 	o := worker.Options{ShutdownTimeout: c.Duration("shutdown-timeout"), AllowArgs: c.Bool("allow-args"), SnoozeExit: c.Int("snooze-exit")}
-	if c.Bool("handlers") && !c.IsSet("shutdown-timeout") {
-		o.ShutdownTimeout = handlerShutdownTimeout
+	hasGrace := runsPrograms(c, kinds) && !c.Bool("ec2") // an instance is signalled only as it is terminated
+	if hasGrace && !c.IsSet("shutdown-timeout") {
+		o.ShutdownTimeout = workloop.DefaultShutdownTimeout
 	}
+
 	hasCommand := slices.ContainsFunc(kinds, func(k worker.Kind) bool { return !k.RunsClientCommand() })
 	isFailureCode := 1 <= o.SnoozeExit && o.SnoozeExit <= 255
 	switch {
@@ -79,8 +82,13 @@ func workerOptions(c *cli.Context, kinds []worker.Kind) (worker.Options, error) 
 		return o, term.Usagef("--allow-args needs --kind NAME='COMMAND', whose command gets the arguments")
 	case o.SnoozeExit != 0 && len(kinds) == 0:
 		return o, term.Usagef("--snooze-exit needs --kind or --programs")
-	case o.ShutdownTimeout > 0 && len(kinds) == 0 && !c.Bool("handlers"):
-		return o, term.Usagef("--shutdown-timeout needs --kind, --programs or --handlers")
+	case o.ShutdownTimeout > 0 && !runsPrograms(c, kinds):
+		return o, term.Usagef("--shutdown-timeout needs --kind, --programs, --handlers or --registered")
 	}
 	return o, nil
+}
+
+// runsPrograms reports whether the worker runs anything but hash jobs. kinds is the result of workerKinds.
+func runsPrograms(c *cli.Context, kinds []worker.Kind) bool {
+	return len(kinds) > 0 || slices.ContainsFunc([]string{"handlers", "registered", "ec2"}, c.Bool)
 }

@@ -1,0 +1,39 @@
+package machine
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+)
+
+// secondSignal returns a context that ends at the second stop signal, which would otherwise kill the process. A third
+// one does. The stop signals are SIGINT, SIGTERM, and those of others that are not ignored. The caller calls stop.
+func secondSignal(others ...os.Signal) (_ context.Context, stop func()) {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	for _, s := range others {
+		if !signal.Ignored(s) {
+			signal.Notify(signals, s)
+		}
+	}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		defer cancel()
+		defer signal.Stop(signals)
+		for range 2 {
+			select {
+			case <-signals:
+			case <-ctx.Done():
+			}
+		}
+	})
+
+	return ctx, func() {
+		cancel()
+		watching.Wait()
+	}
+}
