@@ -19,4 +19,5 @@
 //	slotdir.go        the working directory of a slot; filecache.go caches attached files
 //	handlers.go       the handler processes of --handlers
 //	fleethandlers.go  the handler programs that the nodes assign; handlerversion.go runs one version
+//	versionslots.go   shares a program's slots between its versions
 package worker

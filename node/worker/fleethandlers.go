@@ -35,6 +35,7 @@ type fleetHandlers struct {
 	started  []*handlerVersion          // the current versions, and stopped ones that may still run jobs
 	changed  chan struct{}              // is signaled when a version changes its state
 	versions sync.WaitGroup
+	slots    versionSlots
 }
 
 // handlerProgram is the state of a handler program on this worker.
@@ -60,11 +61,13 @@ func (f *fleetHandlers) run(ctx, leasing context.Context) {
 	start := func(assignment api.HandlerProgram) *handlerVersion {
 		v := newHandlerVersion(f, assignment)
 		f.started = append(f.started, v)
+		f.slots.add(v)
 
 		running, release := context.WithCancel(ctx)
 		v.releaseLater = sync.OnceFunc(func() { time.AfterFunc(f.grace, release) })
 		f.versions.Go(func() {
 			defer release()
+			defer f.slots.remove(v)
 			v.run(running, leasing)
 		})
 		return v
@@ -135,8 +138,8 @@ func (f *fleetHandlers) apply(assignments []api.HandlerProgram, start func(api.H
 
 	for name, p := range f.programs {
 		if byName[name] == nil {
-			p.newest.stop(nil)
-			p.serving.stop(nil)
+			p.newest.stop()
+			p.serving.stop()
 			delete(f.programs, name)
 		}
 	}
@@ -174,7 +177,8 @@ func (f *fleetHandlers) drainRemoved() {
 			continue
 		}
 
-		v.stop(nil)
+		f.slots.remove(v) // a rollback must serve at once, even if the version's jobs hang
+		v.stop()
 		v.releaseLater()
 		if p := f.programs[v.Name]; p != nil && p.serving == v {
 			p.serving = nil
@@ -196,7 +200,7 @@ func (p *handlerProgram) setNewest(assignment api.HandlerProgram, start func(api
 
 	p.promote()
 	if p.newest != p.serving {
-		p.newest.stop(nil)
+		p.newest.stop()
 	}
 	if p.serving.matches(assignment) { // rollback: a newer version was removed before it ever ran jobs
 		p.newest = p.serving
@@ -211,7 +215,7 @@ func (p *handlerProgram) setNewest(assignment api.HandlerProgram, start func(api
 	// The serving version is no longer registered if the nodes assign an older one, or another with the same number.
 	wasRemoved := p.serving.AddedAt.After(assignment.AddedAt) || p.serving.Kind == assignment.Kind
 	if wasRemoved || p.serving.As != assignment.As {
-		p.serving.stop(nil)
+		p.serving.stop()
 		p.serving = nil
 	}
 }
@@ -219,7 +223,7 @@ func (p *handlerProgram) setNewest(assignment api.HandlerProgram, start func(api
 // promote makes the newest version the serving one if it is ready, and stops the version that it replaces.
 func (p *handlerProgram) promote() {
 	if p.newest != nil && p.newest != p.serving && p.newest.report().State == api.HandlerReady {
-		p.serving.stop(p.newest)
+		p.serving.stop()
 		p.serving = p.newest
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"workmanager/node"
 	"workmanager/node/service/fleet"
 	"workmanager/node/service/keys"
+	"workmanager/node/worker/handler"
 	"workmanager/web/api"
 	"workmanager/web/client"
 )
@@ -32,12 +33,17 @@ type testFleet struct {
 	t                *testing.T
 	client, operator *client.Client
 
-	mu     sync.Mutex // guards report
+	mu     sync.Mutex // guards the rest
 	report api.HandlerReport
+	polls  int
 }
 
 // startFleet starts the worker, which is also given the nodes in others.
 func startFleet(t *testing.T, others ...string) *testFleet {
+	return startFleetWith(t, patientTiming, others)
+}
+
+func startFleetWith(t *testing.T, timing handler.Timing, others []string) *testFleet {
 	c, made := startNodeWith(t, node.Parts{}, fleet.Config{Kind: fleet.Process, MaxWorkers: fleet.Nothing, Runs: registry.RunsHandlers})
 	f := &testFleet{t: t, client: c, operator: &client.Client{URLs: c.URLs, CAFile: c.CAFile, Token: made.Tokens["operator"]}}
 	t.Cleanup(f.operator.Close)
@@ -52,7 +58,7 @@ func startFleet(t *testing.T, others ...string) *testFleet {
 	t.Cleanup(cl.Close)
 	startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
 		h := newFleetHandlers(cfg, cl, new(activity))
-		h.interval, h.timing = 20*time.Millisecond, patientTiming
+		h.interval, h.timing = 20*time.Millisecond, timing
 		h.grace = 0
 		h.run(ctx, ctx)
 		return nil
@@ -70,6 +76,7 @@ func (f *testFleet) recordReports() *http.Client {
 		if r.URL.Path == "/worker/handlers" {
 			body, _ := r.GetBody()
 			f.mu.Lock()
+			f.polls++
 			f.report = api.HandlerReport{}
 			_ = json.NewDecoder(body).Decode(&f.report) // the node checks it
 			f.mu.Unlock()
@@ -115,6 +122,18 @@ func (f *testFleet) awaitStates(want string) (versions []api.HandlerVersion) {
 		return strings.Join(states, ", ") == want
 	})
 	return versions
+}
+
+// awaitPolls waits until the worker has asked n more times for its programs, which gives it time for a mistake.
+func (f *testFleet) awaitPolls(n int) {
+	f.t.Helper()
+	count := func() int {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return f.polls
+	}
+	want := count() + n
+	jobstest.Eventually(f.t, "more polls", func() bool { return count() >= want })
 }
 
 // getenv returns a variable of the process that gets the next job.
@@ -186,7 +205,47 @@ func TestFleetHandlers_rolloutRepeatsNoJob(t *testing.T) {
 	}
 }
 
-// That a version which is only superseded finishes its jobs, although h.grace is 0, is part of the test above.
+func TestFleetHandlers_versionsShareTheNewestOnesSlots(t *testing.T) {
+	tier.Slow(t)
+	f := startFleet(t)
+	first, second, later := newGate(t), newGate(t), newGate(t)
+	f.add("1", "")
+	ids := []jobs.ID{submit(t, f.client, first.job())}
+	first.awaitRuns(t, 1)
+	f.add("2", "")
+	f.awaitStates("app@2 ready, app@1 draining")
+	ids = append(ids, submit(t, f.client, second.job()))
+	second.awaitRuns(t, 1)
+	f.add("3", "")
+	f.awaitStates("app@3 ready, app@1 draining, app@2 draining")
+
+	// Both slots are busy, so no job can finish before first does. Then one slot runs them in their order.
+	check := submit(t, f.client, fakeJob("exists", string(first)))
+	ids = append(ids, submit(t, f.client, later.job()))
+	last := submit(t, f.client, fakeJob("exists", string(later)))
+	f.awaitPolls(20)
+	first.open(t)
+	later.awaitRuns(t, 1)
+	f.awaitPolls(20)
+	later.open(t)
+	for _, id := range []jobs.ID{check, last} {
+		if got := awaitHandled(t, f.client, id); got.output != "true" {
+			t.Errorf("a job has started beside two others: %q, %q", got.output, got.Err)
+		}
+	}
+
+	second.open(t)
+	for _, id := range ids {
+		if got := awaitHandled(t, f.client, id); got.Rank != jobs.Completed {
+			t.Errorf("a long job: %q", got.Err)
+		}
+	}
+	if starts := slices.Concat(first.runs(), second.runs(), later.runs()); len(starts) != 3 {
+		t.Errorf("three long jobs have started %d times", len(starts))
+	}
+}
+
+// That a version which is only superseded finishes its jobs, although h.grace is 0, is part of the tests above.
 func TestFleetHandlers_removedVersionReleasesItsJobs(t *testing.T) {
 	tier.Slow(t)
 	for name, remove := range map[string]func(*testFleet){
@@ -203,7 +262,7 @@ func TestFleetHandlers_removedVersionReleasesItsJobs(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := startFleet(t)
+			f := startFleetWith(t, quickTiming, nil)
 			f.add("1", "")
 			f.add("2", "")
 			f.awaitStates("app@2 ready")

@@ -108,7 +108,7 @@ func (w *programWorker) runHandlers(ctx, leasing context.Context, n int) error {
 		slotsErr = w.runSlots(ctx, leasing, n)
 	}
 
-	w.handlers.Retire(nil)
+	w.handlers.Retire()
 	serving.Wait()
 	return cmp.Or(poolErr, slotsErr)
 }

@@ -72,6 +72,9 @@ func (h *fakeHandler) handle(job handlerwire.Frame, input []byte) {
 		reply.MediaType, body = arg, input
 	case "env":
 		body = []byte(os.Getenv(arg))
+	case "exists":
+		_, err := os.Stat(arg)
+		body = fmt.Append(nil, err == nil)
 	case "raw":
 		fmt.Fprint(h.socket, strings.ReplaceAll(arg, "SEQ", fmt.Sprint(job.Seq)))
 		if string(input) == "exit" {

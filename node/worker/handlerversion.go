@@ -60,7 +60,7 @@ func newHandlerVersion(f *fleetHandlers, assignment api.HandlerProgram) *handler
 	v.Slots = cmp.Or(v.Slots, f.cfg.Cores)
 	v.pool = handler.NewPool(handler.Config{
 		Command: v.command, Slots: v.Slots, PerProcess: v.PerProcess, MaxRSS: v.MaxRSS, Kinds: v.Serves,
-		RetriesFirstStart: true, Timing: f.timing, Log: v.log,
+		RetriesFirstStart: true, Timing: f.timing, Log: v.log, OnRetiredJobEnd: f.slots.update,
 	})
 	return v
 }
@@ -77,17 +77,22 @@ func (v *handlerVersion) matches(assignment api.HandlerProgram) bool {
 	return v.Kind == assignment.Kind && v.AddedAt.Equal(assignment.AddedAt) // a node of an earlier release sends no ID
 }
 
-// stop lets v finish its running jobs. Jobs that v has leased but not started go to successor. They are
-// released instead if successor is nil or does not serve all of v's kinds.
-func (v *handlerVersion) stop(successor *handlerVersion) {
+// stop lets v finish its running jobs. Jobs that v has leased but not started are released, which costs them no attempt.
+func (v *handlerVersion) stop() {
 	if v == nil {
 		return
 	}
-	isDropped := func(kind string) bool { return !slices.Contains(successor.Serves, kind) }
-	if successor == nil || slices.ContainsFunc(v.Serves, isDropped) {
-		v.pool.Retire(nil)
-	} else {
-		v.pool.Retire(successor.pool)
+	v.pool.Retire()
+	v.fleet.slots.update()
+}
+
+// isStopped reports whether v starts no more jobs.
+func (v *handlerVersion) isStopped() bool {
+	select {
+	case <-v.pool.Retired():
+		return true
+	default:
+		return false
 	}
 }
 
@@ -202,7 +207,7 @@ func (v *handlerVersion) command() (command.Command, error) {
 
 // fail records why the version has failed. This worker does not retry a failed version.
 func (v *handlerVersion) fail(err error) {
-	v.pool.Retire(nil)
+	v.stop()
 
 	reason := err.Error()
 	var stderr []byte

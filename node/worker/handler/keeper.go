@@ -95,7 +95,7 @@ func (p *Pool) recordHealth(err *StartError) {
 	p.healthy--
 	if p.healthy == 0 && !isClosed(p.retired) {
 		p.err = err
-		p.retire(nil)
+		p.retire()
 	}
 }
 

@@ -38,6 +38,8 @@ type Config struct {
 	RetriesFirstStart bool
 	Timing            Timing // the zero value selects the defaults
 	Log               *slog.Logger
+	// OnRetiredJobEnd, unless nil, is called when a job has left a process of the retired pool.
+	OnRetiredJobEnd func()
 }
 
 // Timing has the time limits of a pool.
@@ -59,12 +61,12 @@ type Pool struct {
 	members    []*member
 	waiting    []*request
 	running    int // number of running jobs
+	reserved   int // see Reserve
 	size       int // the value last passed to onResize
 	onResize   func(slots int)
 	generation int // counts calls of Replace
 	isStable   bool
 	healthy    int // keepers whose processes do not keep failing
-	successor  *Pool
 	err        error
 }
 
@@ -153,6 +155,14 @@ func (p *Pool) OnResize(f func(slots int)) {
 	f(p.size)
 }
 
+// Reserve leaves n slots unused, for jobs that run outside the pool.
+func (p *Pool) Reserve(n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.reserved = n
+	p.dispatch()
+}
+
 // Replace restarts every process once its jobs have ended.
 func (p *Pool) Replace() {
 	p.mu.Lock()
@@ -161,17 +171,15 @@ func (p *Pool) Replace() {
 	p.drainAll()
 }
 
-// Retire stops every process once its jobs have ended. Further jobs go to successor, unless it is nil. Only
-// the first call counts.
-func (p *Pool) Retire(successor *Pool) {
+// Retire stops every process once its jobs have ended. Further jobs get ErrNoProcess.
+func (p *Pool) Retire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.retire(successor)
+	p.retire()
 }
 
-func (p *Pool) retire(successor *Pool) {
+func (p *Pool) retire() {
 	if !isClosed(p.retired) {
-		p.successor = successor
 		close(p.retired)
 		p.drainAll()
 	}
@@ -199,13 +207,16 @@ func (m *member) drain() {
 // of its jobs runs again alone, so that a crash fails only the job that causes it, and that job has a log.
 func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error) {
 	for needsExclusive := false; ; {
-		m, owner := p.acquire(ctx, leasing, needsExclusive)
+		m := p.acquire(ctx, leasing, needsExclusive)
 		if m == nil {
 			return &exec.Result{Start: time.Now()}, cmp.Or(context.Cause(ctx), ErrNoProcess)
 		}
 		r := &exec.Result{Start: time.Now()}
 		isShared := !needsExclusive && m.capacity > 1
-		o := owner.runIn(ctx, m, job, isShared)
+		o := p.runIn(ctx, m, job, isShared)
+		if p.cfg.OnRetiredJobEnd != nil && isClosed(p.retired) {
+			p.cfg.OnRetiredJobEnd()
+		}
 		if o.err == errUnread {
 			continue
 		}
@@ -225,11 +236,10 @@ func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error)
 	}
 }
 
-// acquire returns a member that can take a job, and the member's pool, which is p or a successor. The member is nil if
-// none will take the job.
-func (p *Pool) acquire(ctx, leasing context.Context, needsExclusive bool) (*member, *Pool) {
+// acquire returns a member that can take a job, or nil if none will.
+func (p *Pool) acquire(ctx, leasing context.Context, needsExclusive bool) *member {
 	if ctx.Err() != nil || leasing.Err() != nil {
-		return nil, nil
+		return nil
 	}
 	r := &request{needsExclusive: needsExclusive, granted: make(chan struct{})}
 	p.mu.Lock()
@@ -238,20 +248,16 @@ func (p *Pool) acquire(ctx, leasing context.Context, needsExclusive bool) (*memb
 	p.mu.Unlock()
 	select {
 	case <-r.granted:
-		return r.member, p
+		return r.member
 	case <-p.retired:
 	case <-ctx.Done():
 	case <-leasing.Done():
 	}
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.waiting = slices.DeleteFunc(p.waiting, func(other *request) bool { return other == r })
 	p.dispatch()
-	successor := p.successor
-	p.mu.Unlock()
-	if r.member == nil && successor != nil {
-		return successor.acquire(ctx, leasing, needsExclusive)
-	}
-	return r.member, p
+	return r.member
 }
 
 // runIn runs a job in an acquired member, and releases the member.
@@ -300,7 +306,8 @@ func (p *Pool) exceedsMaxRSS(m *member) bool {
 
 // dispatch gives members to the waiting jobs in order, and publishes the pool's size. p.mu is held.
 func (p *Pool) dispatch() {
-	for len(p.waiting) > 0 && p.running < p.cfg.Slots {
+	slots := max(p.cfg.Slots-p.reserved, 0)
+	for len(p.waiting) > 0 && p.running < slots {
 		r, m := p.waiting[0], p.leastBusy()
 		if m == nil {
 			break
@@ -319,8 +326,8 @@ func (p *Pool) dispatch() {
 	for _, m := range p.members {
 		size += m.freeSlots()
 	}
-	// A retired pool reports its full size, so that jobs that are already leased reach Run and move to the successor.
-	if size > p.cfg.Slots || isClosed(p.retired) {
+	size = min(size, slots)
+	if isClosed(p.retired) { // jobs that are already leased must reach Run, so that they are released
 		size = p.cfg.Slots
 	}
 	if size != p.size {
