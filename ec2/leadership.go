@@ -24,11 +24,30 @@ type peerState struct {
 	leadsWithoutHandlers bool // the peer has --fleet-runs programs
 }
 
+// Resign gives up the lead for good, since this node is about to stop. The scheduler continues as a follower.
+func (s *Scheduler) Resign() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hasResigned = true
+	s.leading, s.leadSince = false, time.Time{}
+}
+
+// readiness returns whether this node can launch. s.mu must be held.
+func (s *Scheduler) readiness() readiness {
+	if s.hasResigned {
+		return launchEnded
+	}
+	return s.launches.pause.readiness()
+}
+
 // updateLeadership reports whether this node leads. The leader is the live node that yields to no other, once that has
 // been so for Timing.Lead. Two leaders at once are possible; see the package comment.
 func (s *Scheduler) updateLeadership(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.hasResigned {
+		return false
+	}
 	if s.deps.Members == nil {
 		s.leading = true
 		return true
@@ -60,7 +79,7 @@ func (s *Scheduler) yieldsTo(name, self string) bool {
 	switch {
 	case name == "": // see Members.Alive
 		return true
-	case s.peer.readiness != "" && s.peer.readiness != s.launches.pause.readiness():
+	case s.peer.readiness != "" && s.peer.readiness != s.readiness():
 		return s.peer.readiness == launchReady
 	}
 	return name < self
@@ -132,6 +151,8 @@ func (s *Scheduler) recordNotLeading(now time.Time) {
 	d := Decision{At: now, Want: s.lastDecision.Want, Have: s.lastDecision.Have}
 	switch name := s.peer.leaderName; {
 	case s.leaderDecision() != nil:
+	case s.hasResigned:
+		d.Why = "no decision: this node is stopping"
 	case !s.leadSince.IsZero():
 		left := max(s.cfg.lead()-now.Sub(s.leadSince), s.cfg.interval())
 		d.Why = fmt.Sprintf("no change: this node starts to scale the fleet in about %s", seconds(left))

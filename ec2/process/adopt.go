@@ -1,6 +1,7 @@
 package process
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -75,17 +76,15 @@ func (c *Cloud) checkAdopted(now time.Time) {
 	}
 }
 
-// waitForExit waits up to d for a process to exit, and reports whether it did.
-func (c *Cloud) waitForExit(x *process, d time.Duration) bool {
-	timeout := time.NewTimer(d)
-	defer timeout.Stop()
+// waitForExit waits until a process exits or ctx is done, and reports whether it has exited.
+func (c *Cloud) waitForExit(ctx context.Context, x *process) bool {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-x.done:
 			return true
-		case <-timeout.C:
+		case <-ctx.Done():
 			return false
 		case <-tick.C:
 			if x.isAdopted {

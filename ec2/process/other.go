@@ -10,6 +10,8 @@ import (
 
 func setProcessGroup(*exec.Cmd) {}
 
+func requestStop(int) {}
+
 func interrupt(int) error { return errors.ErrUnsupported }
 
 func kill(pid int) {

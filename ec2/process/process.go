@@ -18,13 +18,17 @@ import (
 	"workmanager/ec2"
 )
 
-// listRetention is how long an exited process stays listed.
-const listRetention = time.Hour
+const (
+	// listRetention is how long an exited process stays listed.
+	listRetention = time.Hour
+	// closeTimeout replaces a longer Config.StopTime in Close, which must not delay the exit of a node that has failed.
+	closeTimeout = 2200 * time.Millisecond
+)
 
 // Config configures how workers are started.
 type Config struct {
 	// Command is the program and arguments. {name} becomes the instance's name, which the worker must
-	// use as worker name.
+	// use as worker name. SIGTERM asks the worker to finish its jobs and exit, and SIGINT to stop them and exit.
 	Command []string
 	// Env returns the environment for the named process; nil means this process's.
 	// Unlike arguments, the environment is hidden from other users.
@@ -34,7 +38,7 @@ type Config struct {
 	// so that New adopts the processes that survived a crash.
 	Save  func([]byte) error
 	Saved []byte
-	// StopTime is how long a process may take to exit before it is killed. The default is five seconds.
+	// StopTime is how long a process may take to exit after SIGINT, before it is killed. The default is five seconds.
 	StopTime time.Duration
 	Now      func() time.Time
 	Log      *slog.Logger
@@ -58,7 +62,8 @@ type process struct {
 	pid       int
 	token     string
 	isAdopted bool // the process was started before this node's restart
-	stopped   bool // stop has signalled the process
+	stopped   bool // the process was asked to exit
+	isDoomed  bool // the process was interrupted, and is killed unless it exits
 	endedAt   time.Time
 	done      chan struct{} // closed on exit
 }
@@ -142,7 +147,7 @@ func (c *Cloud) Launch(_ context.Context, r ec2.Request) (ec2.Instance, error) {
 	return x.Instance, nil
 }
 
-// Terminate signals processes without waiting, and sends SIGKILL after StopTime. See ec2.Cloud.
+// Terminate interrupts processes without waiting, and sends SIGKILL after StopTime. See ec2.Cloud.
 func (c *Cloud) Terminate(_ context.Context, ids []string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -153,29 +158,34 @@ func (c *Cloud) Terminate(_ context.Context, ids []string) error {
 			errs = append(errs, fmt.Errorf("unknown process %s", id))
 			continue
 		}
-		c.stop(c.list[i])
+		c.stop(c.list[i], c.cfg.StopTime)
 	}
 	return errors.Join(errs...)
 }
 
-// stop signals a process, and kills it if it has not exited after StopTime. c.mu must be held.
-func (c *Cloud) stop(x *process) {
-	if x.stopped || x.State == ec2.Terminated {
+// stop interrupts a process, and kills it if it has not exited after the timeout. c.mu must be held.
+func (c *Cloud) stop(x *process, timeout time.Duration) {
+	if x.isDoomed || x.State == ec2.Terminated {
 		return
 	}
 
-	x.stopped = true
+	x.stopped, x.isDoomed = true, true
 	if err := interrupt(x.pid); err != nil {
 		c.cfg.Log.Warn("process cannot be signalled, killing it", "instance", x.ID, "err", err)
 		kill(x.pid)
 		return
 	}
 
+	exitsInTime := func() bool {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		return c.waitForExit(ctx, x)
+	}
 	c.goroutines.Go(func() {
-		if !c.waitForExit(x, c.cfg.StopTime) {
+		if !exitsInTime() {
 			c.cfg.Log.Warn("process did not exit in time, killing it", "instance", x.ID)
 			kill(x.pid)
-			c.waitForExit(x, c.cfg.StopTime)
+			exitsInTime()
 		}
 	})
 }
@@ -192,14 +202,50 @@ func (c *Cloud) recordExit(x *process, err error) {
 	close(x.done)
 }
 
-// Close stops all processes and waits for them to exit. It sends SIGKILL after StopTime.
-func (c *Cloud) Close() error {
+// Shutdown refuses further launches, and returns when all processes have exited. They may finish their jobs until the
+// context "grace" is done, and are then stopped as by Terminate.
+func (c *Cloud) Shutdown(grace context.Context) {
+	if grace.Err() == nil {
+		for _, x := range c.requestStops() {
+			c.waitForExit(grace, x)
+		}
+	}
+	c.stopAll(c.cfg.StopTime)
+}
+
+// requestStops refuses further launches, asks the running processes to finish their jobs, and returns them.
+func (c *Cloud) requestStops() (running []*process) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closing = true
+	for _, x := range c.list {
+		if !x.stopped && x.State != ec2.Terminated {
+			x.stopped = true
+			requestStop(x.pid)
+			running = append(running, x)
+		}
+	}
+
+	if len(running) > 0 {
+		c.cfg.Log.Info("stopping the fleet's workers; a second signal ends the wait for their jobs", "workers", len(running))
+	}
+	return running
+}
+
+// stopAll refuses further launches, stops all processes and waits for them to exit.
+func (c *Cloud) stopAll(timeout time.Duration) {
 	c.mu.Lock()
 	c.closing = true
 	for _, x := range c.list {
-		c.stop(x)
+		c.stop(x, timeout)
 	}
 	c.mu.Unlock()
+
 	c.goroutines.Wait()
+}
+
+// Close is like Shutdown without a grace, but kills the processes sooner.
+func (c *Cloud) Close() error {
+	c.stopAll(min(c.cfg.StopTime, closeTimeout))
 	return nil
 }

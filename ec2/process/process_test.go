@@ -1,6 +1,7 @@
 package process_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -56,7 +58,7 @@ func TestProcesses_are_found_again(t *testing.T) {
 	_ = keep(nil) // never fails
 	config := func() process.Config {
 		return process.Config{
-			Command: script("trap 'exit 0' TERM; while :; do sleep 0.05; done"), StopTime: 5 * time.Second, Saved: *kept.Load(), Save: keep,
+			Command: script("trap 'exit 0' INT; while :; do sleep 0.05; done"), StopTime: 5 * time.Second, Saved: *kept.Load(), Save: keep,
 		}
 	}
 	cfg := ec2test.Config()
@@ -135,7 +137,7 @@ func isRunning(pid int) bool { return !errors.Is(syscall.Kill(pid, 0), syscall.E
 func TestProcesses(t *testing.T) {
 	cfg := ec2test.Config()
 	dir := t.TempDir()
-	p := processes(t, script(`echo "$1" >>`+dir+`/names; trap 'exit 0' TERM; while :; do sleep 0.05; done`))
+	p := processes(t, script(`echo "$1" >>`+dir+`/names; trap 'exit 0' INT; while :; do sleep 0.05; done`))
 	one, err := p.Launch(t.Context(), cfg.Request(2, 5))
 	if err != nil || one.Slot != 2 || one.Gen != 5 || one.State != ec2.Running || one.Offer != cfg.Offer(2) {
 		t.Fatalf("Launch() = %+v, %v", one, err)
@@ -162,7 +164,7 @@ func TestProcesses(t *testing.T) {
 
 func TestProcesses_deaf(t *testing.T) {
 	dir := t.TempDir()
-	p := processes(t, script(`trap '' TERM; : >`+dir+`/up; while :; do sleep 0.05; done`))
+	p := processes(t, script(`trap '' TERM INT; : >`+dir+`/up; while :; do sleep 0.05; done`))
 	i, err := p.Launch(t.Context(), ec2test.Config().Request(0, 0))
 	if err != nil {
 		t.Fatal(err)
@@ -185,6 +187,41 @@ func TestProcesses_deaf(t *testing.T) {
 	var no *ec2.Refusal
 	if _, err := p.Launch(t.Context(), ec2test.Config().Request(1, 0)); !errors.As(err, &no) {
 		t.Errorf("Launch() after Close = %v", err)
+	}
+}
+
+func TestShutdown_waitsForTheProcessesUntilTheGraceEnds(t *testing.T) {
+	dir := t.TempDir()
+	exists := func(name string) func() bool {
+		return func() bool { _, err := os.Stat(filepath.Join(dir, name)); return err == nil }
+	}
+	p := processes(t, script(`cd `+dir+`; trap ': >"$1.asked"' TERM; trap '' INT; : >"$1.up"; until [ -e "$1.done" ]; do sleep 0.05; done`))
+	quick := jobstest.Must(p.Launch(t.Context(), ec2test.Config().Request(0, 0)))
+	slow := jobstest.Must(p.Launch(t.Context(), ec2test.Config().Request(1, 0)))
+	for _, i := range []ec2.Instance{quick, slow} {
+		jobstest.Eventually(t, "a process is up", exists(i.ID+".up"))
+	}
+
+	grace, endGrace := context.WithCancel(t.Context())
+	var stopping sync.WaitGroup
+	stopping.Go(func() { p.Shutdown(grace) })
+	for _, i := range []ec2.Instance{quick, slow} {
+		jobstest.Eventually(t, "SIGTERM", exists(i.ID+".asked"))
+	}
+	if _, err := p.Launch(t.Context(), ec2test.Config().Request(2, 0)); err == nil {
+		t.Error("a process was launched during the shutdown")
+	}
+
+	jobstest.Check(t, os.WriteFile(filepath.Join(dir, quick.ID+".done"), nil, 0o600))
+	until(t, p, "one ended", func(all []ec2.Instance) bool { return all[0].State == ec2.Terminated })
+	if !isRunning(pid(t, slow)) {
+		t.Error("a process was killed during its grace")
+	}
+
+	endGrace()
+	stopping.Wait()
+	if isRunning(pid(t, slow)) {
+		t.Error("a process outlives Shutdown")
 	}
 }
 

@@ -14,7 +14,11 @@ import (
 // workers.
 func setProcessGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
-func interrupt(pid int) error { return syscall.Kill(-pid, syscall.SIGTERM) }
+// requestStop makes a worker exit once its jobs have finished, or their grace has ended.
+func requestStop(pid int) { _ = syscall.Kill(-pid, syscall.SIGTERM) } // after a failure, interrupt follows
+
+// interrupt makes a worker stop its jobs without a grace, and exit.
+func interrupt(pid int) error { return syscall.Kill(-pid, syscall.SIGINT) }
 
 func kill(pid int) { _ = syscall.Kill(-pid, syscall.SIGKILL) } // fails only if the process has already exited
 
