@@ -15,7 +15,9 @@ var errIdle = errors.New("idle timeout")
 type activity struct {
 	mu                    sync.Mutex // guards the rest
 	lastJob, lastResponse time.Time
+	lastFinish            time.Time
 	running               int
+	finished              int   // the running jobs that only wait for their reports
 	requestErr            error // error of the last request
 }
 
@@ -36,6 +38,16 @@ func (a *activity) addRunning(n int) {
 	a.lastJob = time.Now()
 }
 
+// addFinished changes the number of finished jobs.
+func (a *activity) addFinished(n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.finished += n
+	if n > 0 {
+		a.lastFinish = time.Now()
+	}
+}
+
 func (a *activity) runningJobs() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -51,15 +63,18 @@ func (a *activity) lastBusy() time.Time {
 	return a.lastJob
 }
 
-// checkTimeouts returns an error if the worker has had no job, or has reached no node, for too long.
+// checkTimeouts returns an error if the worker has had no job, or has reached no node, for too long. The report of a
+// finished job waits for a node for the whole cutoff timeout, but no longer.
 func (a *activity) checkTimeouts(cfg hashworker.Config) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
+	silence := min(time.Since(a.lastResponse), time.Since(a.lastFinish))
 	switch {
-	case a.running > 0:
-	case cfg.IdleTimeout > 0 && time.Since(a.lastJob) > cfg.IdleTimeout:
+	case a.running > a.finished:
+	case a.running == 0 && cfg.IdleTimeout > 0 && time.Since(a.lastJob) > cfg.IdleTimeout:
 		return errIdle
-	case cfg.CutoffTimeout > 0 && a.requestErr != nil && time.Since(a.lastResponse) > cfg.CutoffTimeout:
+	case cfg.CutoffTimeout > 0 && a.requestErr != nil && silence > cfg.CutoffTimeout:
 		return fmt.Errorf("the worker ends after %s: %w", cfg.CutoffTimeout, a.requestErr)
 	}
 	return nil

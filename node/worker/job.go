@@ -39,6 +39,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	defer job.Close()
 	w.activity.addRunning(1)
 	defer w.activity.addRunning(-1)
+	defer w.activity.addFinished(-1)
 
 	log := func(level slog.Level, msg string, args ...any) {
 		if w.log.Enabled(ctx, level) {
@@ -55,6 +56,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	var result *exec.Result
 	defer func() { result.Close() }()
 	err := Drive(ctx, workerLease{job.Lease, w}, func(ctx context.Context) (*exec.Result, error) {
+		defer w.activity.addFinished(1)
 		s, err := w.scheduler.acquire(ctx, leasing, t)
 		if err != nil {
 			job.Lease.SetUnstarted()
@@ -105,7 +107,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		// A proxy rejects oversized output without failing the job, so report the failure here.
 		err = client.Final(jobs.OutputTooLarge(err))
 		log(slog.LevelWarn, "job failed", "err", err)
-		return workloop.Send(ctx, func() error { return job.Lease.Fail(ctx, err) })
+		return workloop.Send(ctx, job.Lease.Renew, func() error { return job.Lease.Fail(ctx, err) })
 	case !isRefused && errors.Is(err, errNoSlot):
 	case !isRefused && errors.Is(err, handler.ErrBlocked):
 		log(slog.LevelWarn, "job released", "reason", handler.ErrBlocked)

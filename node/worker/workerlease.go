@@ -48,7 +48,7 @@ func (l workerLease) Complete(ctx context.Context, r *exec.Result) error {
 		}, stderr)
 	}
 	if r.Output.Size() > maxBatchedOutput {
-		return workloop.Send(ctx, send)
+		return workloop.Send(ctx, l.renew, send)
 	}
 	return l.report(ctx, client.OwnReport{Output: r.Output.Bytes, Type: mediaType, Stderr: stderr}, send)
 }
@@ -71,7 +71,15 @@ func (l workerLease) report(ctx context.Context, r client.OwnReport, sendAlone f
 	if err != nil {
 		l.w.scheduler.markRefused()
 	}
-	return workloop.Resend(ctx, err, sendAlone)
+	return workloop.Resend(ctx, l.renew, err, sendAlone)
+}
+
+// renew renews the lease of a report that keeps failing. A worker whose slots all wait for reports sends no lease
+// requests, so only this call lets its cutoff timeout pass.
+func (l workerLease) renew(ctx context.Context) error {
+	err := l.lease.Renew(ctx)
+	l.w.activity.recordRequest(err)
+	return err
 }
 
 // sendReports sends reports in as few requests as maxBatchBytes allows, and returns the error of each.

@@ -28,6 +28,11 @@ func (l *Lease) Keep(ctx context.Context, lost func()) {
 	l.l.keepAlive(ctx, func(error) { lost() })
 }
 
+// Renew renews the lease once.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
+func (l *Lease) Renew(ctx context.Context) error { return l.l.renew(ctx) }
+
 // SetTiming records the program's start and duration for the next report. By default an attempt lasts
 // from the lease to the report.
 //

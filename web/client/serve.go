@@ -57,9 +57,9 @@ type ServeOptions struct {
 // reports many jobs per request, and waits for unreachable nodes. While jobs are short it prefetches up
 // to 50 ms of work, and releases any job that cannot start within 200 ms.
 //
-// The handler's context ends at the job's timeout, and within 3 s of its cancellation or the loss of its lease. A
-// panic in the handler fails the attempt. So does a handler that has not returned a second after its timeout.
-// It keeps its slot until it returns, and its result is discarded; see [ErrStuck].
+// The handler's context ends at the job's timeout, and within 3 s of its cancellation or the loss of its lease. Whatever
+// the handler returns after its context has ended is discarded. A panic in the handler fails the attempt. So does a
+// handler that has not returned a second after its timeout. It keeps its slot until it returns; see [ErrStuck].
 //
 // When ctx is done, Serve stops leasing and lets handlers finish for o.ShutdownTimeout. Then it
 // cancels their contexts and releases their jobs without using a retry. Serve returns when all
@@ -296,7 +296,7 @@ func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler)
 		deliver := func() error { return t.Lease.l.uploadOutput(running, leased, output) }
 		if output.size > maxBatchedOutput {
 			defer func() { p.slots.free(time.Since(start)) }()
-			return workloop.Send(leased, deliver)
+			return workloop.Send(leased, t.Lease.Renew, deliver)
 		}
 		p.slots.free(elapsed)
 		return p.report(leased, OwnReport{Lease: t.Lease, Output: output.mem.Bytes(), Type: "application/octet-stream", Stderr: output.stderr}, deliver)
@@ -348,7 +348,7 @@ func (p *pool) report(leased context.Context, r OwnReport, sendAlone func() erro
 	if err != nil {
 		p.slots.markRefused()
 	}
-	return workloop.Resend(leased, err, sendAlone)
+	return workloop.Resend(leased, r.Lease.Renew, err, sendAlone)
 }
 
 // sendReports sends reports until p.reports is closed. It never waits for a batch to fill: a batch is the reports

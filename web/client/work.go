@@ -125,7 +125,8 @@ func (d *Done) Read(p []byte) (int, error) { return d.Output.Read(p) }
 // The lease is renewed until the output has been read. The context passed to do is cancelled
 // if the lease is lost, for example because the job was cancelled. An error from do is not
 // returned, but reported to the nodes, which may retry the job, and logged to slog.Default as by Serve.
-// If ctx ends, the lease is released instead. Large inputs and outputs are buffered in temporary files.
+// If ctx ends before do returns, its result is discarded and the lease is released. Large inputs and outputs are
+// buffered in temporary files.
 //
 // When the job's timeout passes, the attempt fails and the context is cancelled. Work then waits for do, and
 // discards its result.
@@ -373,7 +374,26 @@ func (c *Client) requestLease(ctx context.Context, kind string, o WorkOptions, n
 }
 
 // runToSpool calls the handler do with the input, and buffers its whole output in a new spool.
-func runToSpool(ctx context.Context, input *spool, job Leased, do func(context.Context, io.Reader, Leased) (io.Reader, error)) (*spool, error) {
+//
+// A handler whose context has ended may have left its work unfinished, whatever it returns. So an output, a snooze or
+// a choice of the retry is then replaced by the context's error.
+func runToSpool(ctx context.Context, input *spool, job Leased, do Handler) (*spool, error) {
+	output, err := bufferOutput(ctx, input, job, do)
+	if ctx.Err() == nil {
+		return output, err
+	}
+
+	if err == nil {
+		output.Close()
+		return nil, ctx.Err()
+	}
+	if _, hasDelay := errors.AsType[*delayError](err); hasDelay || errors.Is(err, ErrFinal) {
+		return nil, ctx.Err()
+	}
+	return nil, err
+}
+
+func bufferOutput(ctx context.Context, input *spool, job Leased, do Handler) (*spool, error) {
 	in, _, err := input.open()
 	if err != nil {
 		return nil, err

@@ -9,8 +9,8 @@ import (
 	"workmanager/jobs/lib/ctxtime"
 )
 
-// maxOutage is how long a worker retries a report while no node is reachable.
-const maxOutage = time.Minute
+// probeInterval is how long a report may keep failing before Send checks whether a node responds to other requests.
+const probeInterval = time.Minute
 
 // ErrUnreachable is exported as client.ErrUnreachable.
 var ErrUnreachable = errors.New("no node reachable")
@@ -40,14 +40,24 @@ func isNodeFault(err error) bool {
 	return e.Code == jobs.CodeInternal || e.Code == jobs.CodeUnavailable || e.Code == jobs.CodeTimeout
 }
 
-// Send calls send, which delivers a job's report, and repeats it during an outage or a node's fault, until ctx is done
-// or maxOutage has passed. If the report were dropped, the job would run again, and the worker would lease the next.
-func Send(ctx context.Context, send func() error) error {
-	deadline := time.Now().Add(maxOutage)
-	for {
+// mayRecover reports whether a request has failed without a node's verdict on it.
+func mayRecover(err error) bool { return IsOutage(err) || isNodeFault(err) }
+
+// Send calls send, which delivers a job's report, and repeats it during an outage or a node's fault, until ctx is done.
+// If the report were dropped, the job would run again, and the worker would lease the next.
+//
+// The report itself may be what fails, as when a proxy breaks off large uploads. So after each probeInterval Send
+// calls renew, which renews the job's lease. If a node responds to that, the next failure is final.
+func Send(ctx context.Context, renew func(context.Context) error, send func() error) error {
+	for probeAt := time.Now().Add(probeInterval); ; {
+		isLast := false
+		if time.Now().After(probeAt) {
+			isLast = !mayRecover(renew(ctx))
+			probeAt = time.Now().Add(probeInterval)
+		}
+
 		err := send()
-		mayRecover := IsOutage(err) || isNodeFault(err)
-		if !mayRecover || time.Now().After(deadline) {
+		if !mayRecover(err) || isLast {
 			return err
 		}
 		if ctxtime.Sleep(ctx, time.Second) != nil {
@@ -59,11 +69,11 @@ func Send(ctx context.Context, send func() error) error {
 // Resend handles a report that was sent in a batch, with the result err. If the report was refused, or no node was
 // reachable, Resend retries it by itself with sendAlone, which should use a route that fails over to the other node.
 // Otherwise it returns err.
-func Resend(ctx context.Context, err error, sendAlone func() error) error {
+func Resend(ctx context.Context, renew func(context.Context) error, err error, sendAlone func() error) error {
 	_, isRefused := errors.AsType[*jobs.Error](err)
-	mayRecover := IsOutage(err) && ctx.Err() == nil
-	if isRefused || mayRecover {
-		return Send(ctx, sendAlone)
+	isUnsent := IsOutage(err) && ctx.Err() == nil
+	if isRefused || isUnsent {
+		return Send(ctx, renew, sendAlone)
 	}
 	return err
 }

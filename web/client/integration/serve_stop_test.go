@@ -1,0 +1,120 @@
+package integration
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
+	"workmanager/web/client"
+)
+
+// Guarantee: applications.
+func TestHandler_resultAfterItsContextHasEndedIsDiscarded(t *testing.T) {
+	t.Parallel()
+	results := map[string]error{"output": nil, "snooze": client.Snooze(time.Hour), "permanent": client.Permanent(errors.New("no"))}
+	for loopName, loop := range workerLoops {
+		for name, result := range results {
+			t.Run(loopName+"/"+name, func(t *testing.T) {
+				inVirtualTime(t, func(t *testing.T, c *client.Client) {
+					ctx, stop := context.WithCancel(t.Context())
+					defer stop()
+					handle := func(ctx context.Context, _ io.Reader, job client.Leased) (io.Reader, error) {
+						if job.Name == "stopped" {
+							stop()
+						}
+						<-ctx.Done()
+						return strings.NewReader("half"), result
+					}
+					returned := make(chan struct{})
+					go func() {
+						defer close(returned)
+						loop(ctx, c, time.Minute, handle)
+					}()
+
+					timedOut := submitToK(t, c, client.Task{Retries: 1, Needs: client.Needs{Timeout: time.Second}})
+					v, err := c.Job(t.Context(), timedOut, time.Minute)
+					if v.Rank != jobs.Failed || len(v.Task.Tries) != 2 {
+						t.Errorf("after its timeouts a job is %s with %d attempts (%v), want failed with 2", v.State(), len(v.Task.Tries), err)
+					}
+
+					stopped := submitToK(t, c, client.Task{Name: "stopped", Retries: -1})
+					<-returned
+					v, err = c.Job(t.Context(), stopped, 0)
+					if v.State() != jobs.StateQueued || len(v.Task.Tries) > 0 {
+						t.Errorf("after a stop a job is %s with the attempts %+v (%v), want it released", v.State(), v.Task.Tries, err)
+					}
+				})
+			})
+		}
+	}
+}
+
+// refusingTransport refuses the connection for some requests.
+type refusingTransport struct {
+	next      http.RoundTripper
+	isRefused func(*http.Request) bool
+}
+
+func (f refusingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if f.isRefused(r) {
+		return nil, syscall.ECONNREFUSED
+	}
+	return f.next.RoundTrip(r)
+}
+
+// serveOutputs serves jobs whose output has size bytes, through a transport that refuses some requests. It returns the
+// number of the handler's calls.
+func serveOutputs(t *testing.T, c *client.Client, size int, isRefused func(r *http.Request, calls int64) bool) *atomic.Int64 {
+	calls := new(atomic.Int64)
+	transport := refusingTransport{c.HTTP.Transport, func(r *http.Request) bool { return isRefused(r, calls.Load()) }}
+	worker := &client.Client{URLs: c.URLs, HTTP: &http.Client{Transport: transport}}
+	startServe(t, worker, client.ServeOptions{}, func(context.Context, io.Reader, client.Leased) (io.Reader, error) {
+		calls.Add(1)
+		return bytes.NewReader(make([]byte, size)), nil
+	})
+	return calls
+}
+
+// Guarantee: restarts.
+func TestServe_reportOutlastsALongOutage(t *testing.T) {
+	t.Parallel()
+	for name, size := range map[string]int{"in a batch": 10, "alone": 10 << 10} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, c *client.Client) {
+				const outage = 200 * time.Second
+				start := time.Now()
+				calls := serveOutputs(t, c, size, func(_ *http.Request, calls int64) bool { return calls > 0 && time.Since(start) < outage })
+				id := submitToK(t, c, client.Task{})
+
+				time.Sleep(outage)
+				awaitView(t, c, id, isCompleted)
+				if calls.Load() != 1 {
+					t.Errorf("the job ran %d times", calls.Load())
+				}
+			})
+		})
+	}
+}
+
+func TestServe_givesUpAReportThatAloneKeepsFailing(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		serveOutputs(t, c, 10<<10, func(r *http.Request, calls int64) bool { return calls == 1 && r.Method == http.MethodPut })
+		id := submitToK(t, c, client.Task{})
+
+		time.Sleep(4 * time.Minute)
+		v, err := c.Job(t.Context(), id, 0)
+		jobstest.Check(t, err)
+		if !isCompleted(v) {
+			t.Errorf("the job is still %s", v.State())
+		}
+	})
+}
