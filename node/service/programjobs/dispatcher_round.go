@@ -238,7 +238,7 @@ func (r *round) take(ctx context.Context, q *jobs.LeaseQuery, turns *store.Turns
 
 	if j != nil && r.choice.needsLastJob(ctx, q.Worker, j) {
 		isUnfit := func(other *store.ReadyJob) bool {
-			return runnerTag(&other.Task) != runnerTag(&j.Task) || declines(other)
+			return runnerTag(&other.Task) != runnerTag(&j.Task) || r.choice.isTooNewToProbe(q.Worker, other) || declines(other)
 		}
 		j, err = r.search.TakeLast(ctx, q, j, isUnfit)
 		hasDeclined = true

@@ -100,6 +100,10 @@ func (r *record) needsLastJob() bool {
 	return r.state == throttled && r.probes.failed > 0
 }
 
+// needsOlderJob reports whether that last job should date from before the streak. While bad jobs keep arriving, the last one
+// in sight is always bad. It holds only for every second probe, since the older jobs may be the bad ones.
+func (r *record) needsOlderJob() bool { return r.probes.failed%2 == 0 }
+
 // onFailure enters the last attempt of a job, which has failed.
 func (r *record) onFailure(id jobs.ID, task *jobs.Task, now time.Time) {
 	try := task.LastTry()

@@ -24,6 +24,10 @@ const (
 	firstPatience = 15 * time.Minute
 )
 
+// burstMargin is how long after the start of a streak a new job still counts as older. The first jobs of a burst fail while
+// its last ones are being submitted.
+const burstMargin = time.Second
+
 // rivalsKey is the key under which a chooser caches the result of findRivals.
 type rivalsKey struct {
 	recordKey
@@ -137,6 +141,12 @@ func (c *chooser) judgeProbe(ctx context.Context, worker string, j *store.ReadyJ
 func (c *chooser) needsLastJob(ctx context.Context, worker string, j *store.ReadyJob) bool {
 	r, isThrottled := c.throttleOf(ctx, worker, j)
 	return isThrottled && r.needsLastJob()
+}
+
+// isTooNewToProbe reports whether the worker's next probe passes over j, if j is not the next job anyway.
+func (c *chooser) isTooNewToProbe(worker string, j *store.ReadyJob) bool {
+	r := c.workers.unhealthyRecord(recordKeyOf(worker, j.Owner, j.Kind, &j.Task))
+	return r != nil && r.needsOlderJob() && j.CreatedAt.Sub(r.since) > burstMargin
 }
 
 // recordDeclined notes that the throttle has kept j from a request.

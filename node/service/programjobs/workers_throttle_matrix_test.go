@@ -98,7 +98,7 @@ func (m matrix) generate() (load, programjobstest.Bounds) {
 var quickLoads = []string{
 	"1min,r0", "restartsOnce,r2", "groups,r2", "badRun,otherBusy", "badRun,twoFree", "30%,15s,r2", "fourFlakes,r2",
 	"outage,atStart,r2", "repairedAt20s,r2", "20bad,urgent,r2", "10%,joins,r2", "replaced,r1", "deploy,r0", "badTask,r0",
-	"firstImport,r0",
+	"firstImport,r0", "badArrivals,otherBusy",
 }
 
 // isInTier reports whether a load runs. The long tier leaves the most costly loads and variants to the soak.
@@ -232,8 +232,16 @@ func (m matrix) badInputs() []load {
 	annLast := slices.Concat(hourLong, tenants[:10], tenants[500:520], tenants[10:200])
 	annLast = edit(annLast, func(i int, in *input) { in.At += time.Duration(min(i/11, 1)) * 2 * second })
 	badEnds := slices.Concat(hourLong, m.burst(10*second, 12, second, 1), m.burst(10*second, 8, second, 0), m.burst(10*second, 12, second, 1))
+	// One customer's bad jobs keep arriving, so the last job in sight is often bad.
+	badArrivals := func(atHead int) []input {
+		arrivals := edit(m.stream(120, 5*second, second, 1), func(_ int, in *input) { in.At += 10 * second })
+		return slices.Concat(hourLong, m.burst(10*second, atHead, second, 1), m.burst(10*second, 8, second, 0), arrivals)
+	}
 
 	return append(programjobstest.SuspectedWorkers(0), []load{
+		{Name: "badArrivals,otherBusy", Workers: besideBusy, Inputs: badArrivals(5)},
+		{Name: "badArrivals,10bad,otherBusy", Workers: besideBusy, Inputs: badArrivals(10)},
+		{Name: "badArrivals,10bad,oneSlot", Workers: workers{{Slots: 1}, {Slots: 1, StartAt: second}}, Inputs: badArrivals(10)},
 		{Name: "badRun,urgent,otherBusy", Workers: besideBusy, Inputs: urgent},
 		{Name: "badLabelLast,fair,otherBusy", Workers: besideBusy, Inputs: annLast, IsFair: true},
 		{Name: "badAtBothEnds,otherBusy", Workers: besideBusy, Inputs: badEnds},
