@@ -76,7 +76,7 @@ func (n *loadedNode) submitToEachKind(owner string, kinds int) (ids []jobs.ID) {
 		n.lastID++
 		id, kind := jobs.KeyID("", "", fmt.Sprint(n.lastID)), fmt.Sprint("k", i)
 		ids = append(ids, id)
-		orders = append(orders, jobs.TaskSpec{ID: id, Owner: owner, Action: jobs.Action{Kind: kind}, Group: jobs.Group{Key: kind}})
+		orders = append(orders, jobs.TaskSpec{ID: id, Owner: owner, Action: jobs.Action{Kind: kind}, Tags: jobs.Tags{Run: "r"}, Group: jobs.Group{Key: kind}})
 	}
 	outcomes, err := n.tasks.Dispatcher.Submit(n.tb.Context(), orders, jobs.AckDefault)
 	jobstest.Check(n.tb, err)

@@ -13,11 +13,12 @@ import (
 const lanesSQL = `SELECT ` + turnOrder + `, ` + storedJobColumns + `
 FROM tasks AS t INDEXED BY tasks_fair CROSS JOIN jobs AS j ON j.n = t.n LEFT JOIN actions AS a ON a.n = t.n
 WHERE ` + inReadyPhase + ` AND t.kind = ?1 AND t.class = ?3 AND t.priority = ?5 AND t.lane > ?6 AND t.lane <= ?7 AND (?2 = '' OR t.owner = ?2) AND t.memory <= ?4
+  AND (NOT ?8 OR ` + hasRun + `)
 ORDER BY t.lane, ` + turnOrder
 
 // readLanes returns the first limit jobs of c's class and priority in the lanes (after, last].
 func (s *TaskTable) readLanes(ctx context.Context, c readyClass, after, last lane, limit int) ([]*ReadyJob, error) {
-	return s.readReady(ctx, c, limit, lanesSQL, c.priority, int64(after), int64(last))
+	return s.readReady(ctx, c, limit, lanesSQL, c.priority, int64(after), int64(last), c.onlyRuns)
 }
 
 // distanceTo returns how many values lie between l and other in the cyclic order. The farthest lane is l itself.

@@ -121,21 +121,30 @@ func (s *TaskTable) CountReadyOf(ctx context.Context, kind, owner string, class 
 	return n, s.readError("count queued program jobs", err)
 }
 
-const openByOwnerSQL = `SELECT kind, owner, sum(jobs) FROM tallies WHERE rank = 0 /* open */ GROUP BY kind, owner`
+const openByOwnerSQL = `
+SELECT kind, owner, sum(jobs), sum(iif(run = '', 0, jobs)) FROM tallies
+WHERE rank = 0 /* open */ AND (?1 = '' OR owner = ?1) GROUP BY kind, owner`
 
-// OpenByOwner returns the number of open jobs by kind and owner, with the owner "" for jobs without one.
-func (s *TaskTable) OpenByOwner(ctx context.Context) (map[string]map[string]int64, error) {
-	open := map[string]map[string]int64{}
+// OpenCount counts the open jobs of a kind and owner.
+type OpenCount struct {
+	All    int64
+	InRuns int64 // those that have a run
+}
+
+// OpenByOwner counts the open jobs by kind and owner, with the owner "" for jobs without one. Unless only is empty, it
+// omits the jobs of other owners.
+func (s *TaskTable) OpenByOwner(ctx context.Context, only string) (map[string]map[string]OpenCount, error) {
+	open := map[string]map[string]OpenCount{}
 	err := sqlrows.Each(ctx, s.shortQuery, openByOwnerSQL, func(r scanner) error {
 		var kind, owner string
-		var n int64
-		err := r.Scan(&kind, &owner, &n)
+		var n OpenCount
+		err := r.Scan(&kind, &owner, &n.All, &n.InRuns)
 		if open[kind] == nil {
-			open[kind] = map[string]int64{}
+			open[kind] = map[string]OpenCount{}
 		}
 		open[kind][owner] = n
 		return err
-	})
+	}, only)
 	return open, s.readError("count open program jobs", err)
 }
 

@@ -79,7 +79,7 @@ func startWorker(t *testing.T, run func(context.Context, hashworker.Config) erro
 func runTask(t *testing.T, c *client.Client, task client.Task) (output, stderr, reason string) {
 	t.Helper()
 	var out, log bytes.Buffer
-	v, err := c.Run(t.Context(), task, &out)
+	v, err := c.Run(t.Context(), inRun(task), &out)
 	if err != nil && jobs.CodeOf(err) != jobs.CodeFailed {
 		t.Fatal(err)
 	}
@@ -103,6 +103,12 @@ func attach(t *testing.T, c *client.Client, path, text string) client.TaskFile {
 		t.Fatal(err)
 	}
 	return client.TaskFile{Path: path, Sum: content.Sum, Executable: path == "tool"}
+}
+
+// inRun gives a job a run, without which a worker for any kind does not get it.
+func inRun(task client.Task) client.Task {
+	task.Run = "test"
+	return task
 }
 
 func shell(script string) client.Task {
@@ -206,7 +212,7 @@ func TestWork_stoppedWorkerReleasesItsJob(t *testing.T) {
 	first, mark := startWorker(t, work), filepath.Join(t.TempDir(), "started")
 	task := shell(`test -e ` + mark + ` && exec echo whole; trap "exit 0" TERM; echo half; sleep 600 & touch ` + mark + `; wait`)
 	task.Key = "once"
-	if _, err := c.Submit(t.Context(), task); err != nil {
+	if _, err := c.Submit(t.Context(), inRun(task)); err != nil {
 		t.Fatal(err)
 	}
 	for _, err := os.Stat(mark); err != nil; _, err = os.Stat(mark) {

@@ -73,7 +73,7 @@ func startEagerWorker(t *testing.T, c *client.Client) *testWorker {
 func submitAll(t *testing.T, c *client.Client, n int, task func(int) client.Task) (ids []jobs.ID) {
 	t.Helper()
 	for i := range n {
-		v, err := c.Submit(t.Context(), task(i))
+		v, err := c.Submit(t.Context(), inRun(task(i)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -231,12 +231,12 @@ func TestWorker_writesALargeInputOnce(t *testing.T) {
 	}
 	const size = 3 << 20
 	c := startNode(t)
-	if _, err := c.Submit(t.Context(), client.Task{Kind: "wc", Args: []string{"-c"}, Key: "k", Input: client.Bytes(make([]byte, size))}); err != nil {
+	if _, err := c.Submit(t.Context(), client.Task{Kind: "wc", Run: "test", Args: []string{"-c"}, Key: "k", Input: client.Bytes(make([]byte, size))}); err != nil {
 		t.Fatal(err)
 	}
 	before := bytesWritten(t)
 	w := startEagerWorker(t, c)
-	out, _, reason := runTask(t, c, client.Task{Kind: "wc", Args: []string{"-c"}, Key: "k2"}) // after the first job
+	out, _, reason := runTask(t, c, client.Task{Kind: "wc", Run: "test", Args: []string{"-c"}, Key: "k2"}) // after the first job
 	w.stop()
 	// The node, in the same process, writes the input to its socket.
 	if written := bytesWritten(t) - before; out != "0\n" || written < 2*size || written >= 3*size {

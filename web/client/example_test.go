@@ -198,7 +198,7 @@ func ExampleClient_Run() {
 	// a.txt completed dec5b5e130d1694e
 }
 
-// Upload a file once and attach it to many jobs. 'workmanager worker --programs' puts the file
+// Upload a file once and attach it to many jobs. 'workmanager worker --kind' puts the file
 // at its path; a custom worker calls ReadFile.
 func ExampleClient_Upload() {
 	url, stop := startNode(0)

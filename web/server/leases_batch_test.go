@@ -117,7 +117,7 @@ func TestLeaseBatch_reportsLimits(t *testing.T) {
 		{"fair", "/fair", false},
 		{"slow@3", "/slow@3", true},
 	} {
-		o.must("alice", "POST", "/v1/kinds/"+c.kind+"/jobs", "")
+		o.must("alice", "POST", "/v1/kinds/"+c.kind+"/jobs?run=r", "")
 		if got := o.leaseBatch("alice", "/v1/work"+c.path+"?lease=1h").Limited; got != c.want {
 			t.Errorf("%+v: limited is %v", c, got)
 		}

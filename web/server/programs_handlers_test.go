@@ -145,7 +145,7 @@ func TestHandlers_whoGetsWhichJobs(t *testing.T) {
 			for _, owner := range []string{"alice", "bob", "operator"} {
 				for _, kind := range []string{"app", "prog", "publish", "thumb"} {
 					all = append(all, owner+"."+kind)
-					o.must(owner, "POST", "/v1/kinds/"+kind+"/jobs?name="+owner+"."+kind, "x")
+					o.must(owner, "POST", "/v1/kinds/"+kind+"/jobs?run=r&name="+owner+"."+kind, "x")
 				}
 			}
 			routes := map[string][]string{

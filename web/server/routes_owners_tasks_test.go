@@ -79,7 +79,7 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 		},
 		"POST /v1/work": func(t *testing.T, method, path string) { // even with an identical input
 			leased()
-			o.do("alice", "PUT", "/enqueue?kind=another", "alice's input")
+			o.do("alice", "PUT", "/enqueue?kind=another&run=r", "alice's input")
 			for _, query := range []string{"", "?jobs=8"} {
 				if status, body := o.do("bob", method, path+query, ""); status != http.StatusNoContent {
 					t.Errorf("bob gets alice's job: %d %s", status, body)

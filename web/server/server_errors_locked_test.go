@@ -69,6 +69,7 @@ func prepareWrites(t *testing.T, o *owners) map[string]writeCall {
 	o.must("alice", "PUT", "/v1/schedules/kept", schedule)
 	o.submit("alice", "to pull", 1)
 	submit("waiting")
+	o.must("alice", "POST", "/v1/kinds/any/jobs?run=r", "{}")
 	submit("registered")
 	delayed := o.id(o.do("alice", "POST", "/v1/kinds/idle/jobs?delay=2h", "{}"))
 	const job = `{"kind":"new","data":"aGk="}`

@@ -22,7 +22,8 @@ func (b *Browser) addForecast(ctx context.Context, k *api.Kind, f jobs.Filter, c
 	due := jobs.Totals(k.Totals)
 	due.Queued -= k.Delayed
 	k.Demand = wire.Demand(due.Leased, due.Queued, k.Paused, limit)
-	service, err := census.Service(ctx, programjobs.Waiting{Kind: k.Kind, Owner: f.Owner, Due: due.Queued, NotDue: due.Leased + k.Delayed})
+	waiting := programjobs.Waiting{Kind: k.Kind, Owner: f.Owner, Due: due.Queued, NotDue: due.Leased + k.Delayed, IsOfRun: f.Run != ""}
+	service, err := census.Service(ctx, waiting)
 	if err != nil {
 		return err
 	}

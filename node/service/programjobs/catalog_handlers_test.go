@@ -53,7 +53,7 @@ func TestHandlers_modeHoldsForAReplicatedProgram(t *testing.T) {
 	f.replicate(1, "app", "1", "web", "k")
 	j := f.submit(1, "web", "k")
 	f.want("leases", len(f.leaseServed("web", "i-1", 0)), 0)
-	f.want("offers", len(f.Offers(j, false)), 0)
+	f.want("offers", len(f.Offers(j, "", false)), 0)
 	programs, err := f.HandlerPrograms(f.handlersOf("web", "i-1"))
 	jobstest.Check(t, err)
 	f.want("programs to run", len(programs), 0)
@@ -69,7 +69,7 @@ func TestHandlers_pausesLimitsDrainsAndQuarantinesApply(t *testing.T) {
 	jobstest.Check(t, f.OrderQuarantine(ctx, "add", "i-bad", "ops", ""))
 	f.want("leases of a draining worker", len(f.leaseServed("web", "i-drains", 0)), 0)
 	f.want("leases of a quarantined worker", len(f.leaseServed("web", "i-bad", 0)), 0)
-	f.want("their offers", len(f.Offers(jobs.Job{Kind: "k", Owner: "web"}, false)), 0)
+	f.want("their offers", len(f.Offers(jobs.Job{Kind: "k", Owner: "web"}, "", false)), 0)
 
 	_, err := f.SetPause(ctx, jobs.Pause{ID: jobs.ID{10}, Kind: "k"}, true)
 	jobstest.Check(t, err)
@@ -86,8 +86,8 @@ func TestHandlers_pausesLimitsDrainsAndQuarantinesApply(t *testing.T) {
 	jobstest.Check(t, err)
 	f.want("the program of the action", a.Program, "")
 	f.want("timeout", leases[0].Task.Needs.Timeout, time.Minute)
-	f.want("offers for web", len(f.Offers(jobs.Job{Kind: "k", Owner: "web"}, false)), 1)
-	f.want("offers for another client", len(f.Offers(jobs.Job{Kind: "k", Owner: "other"}, false)), 0)
+	f.want("offers for web", len(f.Offers(jobs.Job{Kind: "k", Owner: "web"}, "", false)), 1)
+	f.want("offers for another client", len(f.Offers(jobs.Job{Kind: "k", Owner: "other"}, "", false)), 0)
 	f.want("workers of sandboxed programs", len(f.Enrolled()), 0)
 }
 

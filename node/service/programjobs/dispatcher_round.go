@@ -26,6 +26,8 @@ type round struct {
 	grantWaiters []*waiter         // the waiter of each grant
 	unserved     map[capacity]bool // requests with these capacities have found no job in this round
 
+	open map[string]map[string]store.OpenCount // nil until excludeKindsWithoutRuns has read it
+
 	limits jobs.KindLimits
 	room   map[string]int // how many more leases each limit allows
 }
@@ -37,6 +39,7 @@ type capacity struct {
 }
 
 func (d *Dispatcher) newRound(q *waitQueue, search *store.Search) *round {
+	search.OnlyRuns = q.isForRuns()
 	return &round{
 		dispatcher: d,
 		queue:      q,
@@ -151,11 +154,34 @@ func (r *round) restrictKinds(ctx context.Context, q *jobs.LeaseQuery) (err erro
 	default: // a hand-off acquires no permit
 		q.Kinds = []string{}
 	}
+	if err == nil && r.queue.isForRuns() {
+		err = r.excludeKindsWithoutRuns(ctx, q)
+	}
 	if err != nil {
 		return err
 	}
 
 	return r.dispatcher.catalog.excludePaused(ctx, q)
+}
+
+// excludeKindsWithoutRuns removes from q the kinds in which no open job has a run, so that the search does not step over an
+// application's backlog.
+func (r *round) excludeKindsWithoutRuns(ctx context.Context, q *jobs.LeaseQuery) (err error) {
+	if r.open == nil {
+		if r.open, err = r.dispatcher.taskTable.OpenByOwner(ctx, q.Owner); err != nil {
+			return err
+		}
+	}
+
+	lacksRuns := func(kind string) bool { return r.open[kind][q.Owner].InRuns == 0 }
+	for kind := range r.open {
+		if lacksRuns(kind) {
+			r.dispatcher.catalog.listKinds(q)
+			q.Kinds = slices.DeleteFunc(q.Kinds, lacksRuns)
+			break
+		}
+	}
+	return nil
 }
 
 // serve chooses and claims the jobs of a waiter.

@@ -86,7 +86,7 @@ func TestLeaseMany_waitingListWakesForEachKind(t *testing.T) {
 	list := jobs.LeaseQuery{Kinds: []string{"a@1", "b", "c"}, Worker: "w"}
 	for i, kind := range list.Kinds {
 		p.start(list)
-		if got := f.Names(kind, "", false); !slices.Equal(got, []string{"w"}) {
+		if got := f.Names(kind, "", "", false); !slices.Equal(got, []string{"w"}) {
 			t.Errorf("the workers of %s are %v", kind, got)
 		}
 		job := f.submit(byte(i+1), "alice", kind)

@@ -14,9 +14,9 @@ import (
 // ready, a single request is woken to run a round: it searches once on behalf of the whole queue, and
 // commits all leases together (see dispatcher_round.go). The other requests sleep until they have a result.
 
-// jobFilter selects the jobs for a lease request. An empty kind matches all jobs of the owner, or, for an enrolled worker,
-// all jobs of registered programs. If a worker of the fleet requests jobs for a handler program, owner is the client that
-// the program's handlers act as (registry.Program.As).
+// jobFilter selects the jobs for a lease request. An empty kind matches the owner's jobs that have a run, or, for an enrolled
+// worker, all jobs of registered programs. If a worker of the fleet requests jobs for a handler program, owner is the client
+// that the program's handlers act as (registry.Program.As).
 type jobFilter struct {
 	kind  string // one kind, or several, sorted and separated by commas
 	owner string
@@ -26,6 +26,10 @@ type jobFilter struct {
 func (in jobFilter) isEnrolled() bool { return in.role != roleUser }
 
 func (in jobFilter) isForHandlers() bool { return in.role == roleFleet && in.owner != "" }
+
+// isForRuns reports whether the workers take only jobs that have a run. They execute a job's kind as a program, whereas the
+// kind of an application's job names a handler.
+func (in jobFilter) isForRuns() bool { return in.kind == "" && !in.isEnrolled() }
 
 func (in jobFilter) isList() bool { return strings.Contains(in.kind, ",") }
 

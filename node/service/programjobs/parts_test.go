@@ -91,7 +91,7 @@ func TestWorkers_aloneListsThePeersWorkersUntilItsReportExpires(t *testing.T) {
 	workers := newWorkers(cfg, nil, peer)
 	expect := func(when string, want ...string) {
 		t.Helper()
-		if got := workers.Names("k", "", false); !slices.Equal(got, want) {
+		if got := workers.Names("k", "", "", false); !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", when, got, want)
 		}
 	}

@@ -109,7 +109,7 @@ var sharedTables = map[string]struct {
 	"offers and busy workers": {
 		share: 5000,
 		add:   (*sharedNode).askForKinds,
-		has:   func(n *sharedNode, client, name string) bool { return len(n.Names(name, client, false)) == 1 },
+		has:   func(n *sharedNode, client, name string) bool { return len(n.Names(name, client, "", false)) == 1 },
 		size: func(n *sharedNode) int {
 			sizes := n.TableSizes()
 			return max(sizes["offers"], sizes["busy"]) + sizes["waiting"] + n.Queues()

@@ -82,7 +82,13 @@ func (f *fixture) use(n *programjobstest.Node) {
 
 func (f *fixture) submit(id byte, owner, kind string) jobs.Job {
 	f.t.Helper()
-	out, err := f.Submit(f.t.Context(), []jobs.TaskSpec{{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: kind}}}, jobs.AckDefault)
+	return f.submitInRun(id, owner, kind, "")
+}
+
+func (f *fixture) submitInRun(id byte, owner, kind, run string) jobs.Job {
+	f.t.Helper()
+	spec := jobs.TaskSpec{ID: jobs.ID{id}, Owner: owner, Action: jobs.Action{Kind: kind}, Tags: jobs.Tags{Run: run}}
+	out, err := f.Submit(f.t.Context(), []jobs.TaskSpec{spec}, jobs.AckDefault)
 	jobstest.Check(f.t, err)
 	return out[0].Job
 }
@@ -183,13 +189,13 @@ func TestLease_newJobWakesPollsForItsKindOrOwner(t *testing.T) {
 			}
 			got <- l.Job.ID
 		}()
-		for len(f.Offers(jobs.Job{Kind: "k", Owner: owner}, false)) == 0 { // until it waits
+		for len(f.Offers(jobs.Job{Kind: "k", Owner: owner}, "r", false)) == 0 { // until it waits
 			time.Sleep(time.Millisecond)
 		}
 	}
 	take := func(id byte, owner, kind string) {
 		t.Helper()
-		j := f.submit(id, owner, kind)
+		j := f.submitInRun(id, owner, kind, "r")
 		select {
 		case id := <-got:
 			if id != j.ID {
@@ -209,13 +215,13 @@ func TestLease_newJobWakesPollsForItsKindOrOwner(t *testing.T) {
 
 func TestOffers_renewalsKeepAWorkerPresent(t *testing.T) {
 	f := start(t)
-	j := f.submit(1, "anna", "k")
+	j := f.submitInRun(1, "anna", "k", "r")
 	has := jobs.Needs{Cores: 4}
 	l, err := f.Lease(rights.WithView(t.Context(), "anna"), jobs.LeaseQuery{Worker: "w", Has: has, TTL: 24 * time.Hour})
 	if err != nil || l == nil {
 		t.Fatal(l, err)
 	}
-	offers := func(j jobs.Job) int { return len(f.Offers(j, false)) }
+	offers := func(j jobs.Job) int { return len(f.Offers(j, "r", false)) }
 	for range 5 { // it asks for nothing else
 		if offers(j) != 1 || offers(jobs.Job{Kind: "other", Owner: "anna"}) != 1 || offers(jobs.Job{Kind: "k", Owner: "ben"}) != 0 {
 			t.Fatalf("%d offers for anna's job, %d for another of hers, %d for ben's, want 1, 1, 0", offers(j), offers(jobs.Job{Kind: "other", Owner: "anna"}), offers(jobs.Job{Kind: "k", Owner: "ben"}))

@@ -97,7 +97,7 @@ func newWorkers(cfg *Config, catalog *Catalog, peer *peerView) *Workers {
 	}
 }
 
-// workerKey identifies a worker and the jobs that it asks for. An empty kind matches all the owner's jobs.
+// workerKey identifies a worker and the jobs that it asks for. An empty kind matches the owner's jobs that have a run.
 // With an empty owner too, the worker is enrolled, and runs any registered program.
 type workerKey struct{ kind, owner, worker string }
 
@@ -128,7 +128,13 @@ func (a workerKey) requestsKind(kind string, registered bool) bool {
 	return a.kind == kind || a.kind == "" && registered == a.isEnrolled()
 }
 
+// acceptsRun reports whether the worker asks for jobs that have this run, or no run if it is "".
+func (a workerKey) acceptsRun(run string) bool { return run != "" || !a.isForRuns() }
+
 func (a workerKey) isEnrolled() bool { return a.kind == "" && a.owner == "" }
+
+// isForRuns is like jobFilter.isForRuns.
+func (a workerKey) isForRuns() bool { return a.kind == "" && a.owner != "" }
 
 // isBarred reports whether a worker gets no jobs: it is quarantined, or its instance is being drained. It looks up the
 // worker's name even if a.isEnrolled is false. When a fleet worker requests jobs for handlers, its key has an owner, and so
@@ -259,7 +265,7 @@ func (ws *Workers) pruneReplaced(staleOffers map[workerKey]offer) {
 	defer ws.mu.Unlock()
 	for a, o := range staleOffers {
 		isBusy := slices.ContainsFunc(byWorker[a.worker], func(r store.RunningAttempt) bool {
-			return a.accepts(r.Kind, r.Owner, a.isEnrolled())
+			return a.accepts(r.Kind, r.Owner, a.isEnrolled()) && a.acceptsRun(r.Run)
 		})
 		if !isBusy && ws.localOffers[a].at.Equal(o.at) {
 			ws.deleteOffer(a)
@@ -273,10 +279,10 @@ func (ws *Workers) isPresent(a workerKey, o offer, now time.Time) bool {
 	return now.Sub(o.at) <= workerTimeout || now.Sub(ws.lastActiveAt[a.worker]) <= workerTimeout
 }
 
-// Offers returns the resources of the workers that ask for jobs like j.
-func (ws *Workers) Offers(j jobs.Job, registered bool) (all []jobs.Needs) {
+// Offers returns the resources of the workers that ask for jobs like j, which has the given run.
+func (ws *Workers) Offers(j jobs.Job, run string, registered bool) (all []jobs.Needs) {
 	for a, o := range ws.allOffers() {
-		if a.accepts(j.Kind, j.Owner, registered) && !ws.isBarred(a) {
+		if a.accepts(j.Kind, j.Owner, registered) && a.acceptsRun(run) && !ws.isBarred(a) {
 			all = append(all, o.resources)
 		}
 	}
@@ -339,11 +345,11 @@ func (ws *Workers) hasOthers(a othersKey, now time.Time) bool {
 	return false
 }
 
-// Names returns the names of the workers that ask for a kind. An empty owner matches all owners.
-func (ws *Workers) Names(kind, owner string, registered bool) []string {
+// Names returns the names of the workers that ask for a kind's jobs with the given run. An empty owner matches all owners.
+func (ws *Workers) Names(kind, owner, run string, registered bool) []string {
 	names := []string{}
 	for a := range ws.allOffers() {
-		if a.accepts(kind, cmp.Or(owner, a.owner), registered) {
+		if a.accepts(kind, cmp.Or(owner, a.owner), registered) && a.acceptsRun(run) {
 			names = append(names, a.worker)
 		}
 	}

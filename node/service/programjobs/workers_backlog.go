@@ -22,7 +22,7 @@ type backlogReader struct {
 	limits     jobs.KindLimits
 	running    map[string][]registry.RunningJob       // by kind
 	owners     map[string]map[string]store.OwnerCount // by served kind, then by owner
-	requesters map[string][]workerKey                 // workers that request jobs, by kind; "" has those that accept any kind
+	requesters map[string][]workerKey                 // workers that request jobs, by kind
 
 	unservedKinds int // the kinds counted against maxUnservedKinds so far
 }
@@ -178,11 +178,9 @@ func (r *backlogReader) readServed(ctx context.Context, b *registry.ProgramBackl
 		b.Unserved = others
 	}
 
-	for _, kind := range []string{k.Kind, ""} {
-		for _, a := range r.requesters[kind] {
-			if a.accepts(k.Kind, client, false) {
-				b.Workers = append(b.Workers, a.worker)
-			}
+	for _, a := range r.requesters[k.Kind] {
+		if a.accepts(k.Kind, client, false) {
+			b.Workers = append(b.Workers, a.worker)
 		}
 	}
 

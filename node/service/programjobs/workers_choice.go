@@ -229,7 +229,7 @@ func (c *chooser) eligibleWorkers(j *store.ReadyJob, needs jobs.Needs, registere
 			switch {
 			case !a.requestsKind(j.Kind, registered):
 			case mustBeIdle && ws.requests[a] == 0:
-			case !a.accepts(j.Kind, j.Owner, registered) || !canRun(o.resources, needs):
+			case !a.accepts(j.Kind, j.Owner, registered) || !a.acceptsRun(j.Task.Tags.Run) || !canRun(o.resources, needs):
 				isUnable[a.worker] = true
 			case !yield(a.worker, o.isAtPeer):
 				return

@@ -147,7 +147,7 @@ func TestQuarantine_endsLeases(t *testing.T) {
 	if own, err := f.LeaseJob(ctx, j.ID, "dead", time.Hour); err != nil || own.Ticket != "" || f.ask("dead", time.Hour) != nil {
 		t.Fatalf("a quarantined worker got the job (%v)", err)
 	}
-	if told := f.Exclusions(t.Context(), j, new(jobs.Task), false); len(f.Offers(j, false)) > 0 || len(told) != 1 || !strings.Contains(told[0], "dead is quarantined") {
+	if told := f.Exclusions(t.Context(), j, new(jobs.Task), false); len(f.Offers(j, "", false)) > 0 || len(told) != 1 || !strings.Contains(told[0], "dead is quarantined") {
 		t.Errorf("the worker counts as an offer, or is not explained: %q", told)
 	}
 

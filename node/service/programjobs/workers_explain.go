@@ -18,7 +18,7 @@ func (ws *Workers) Exclusions(ctx context.Context, j jobs.Job, task *jobs.Task, 
 	var sentences []string
 	ready := &store.ReadyJob{ID: j.ID, Kind: j.Kind, Owner: j.Owner, Task: *task, CreatedAt: j.CreatedAt}
 	c := chooser{workers: ws, now: ws.now()}
-	for _, worker := range ws.Names(j.Kind, j.Owner, registered) {
+	for _, worker := range ws.Names(j.Kind, j.Owner, task.Tags.Run, registered) {
 		r, isThrottled := c.throttleOf(ctx, worker, ready)
 		switch {
 		case ws.roster.IsQuarantined(worker):
@@ -43,7 +43,7 @@ func (ws *Workers) Reservation(ctx context.Context, j jobs.Job, task *jobs.Task,
 
 	ws.refreshHolders(ctx, c.now)
 	for a := range ws.allOffers() {
-		if !a.accepts(j.Kind, j.Owner, registered) || !ws.hasFreeSlot(a) {
+		if !a.accepts(j.Kind, j.Owner, registered) || !a.acceptsRun(task.Tags.Run) || !ws.hasFreeSlot(a) {
 			continue
 		}
 		if c.judgeProbe(ctx, a.worker, ready) == noProbe { // see Exclusions

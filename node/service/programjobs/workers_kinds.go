@@ -110,7 +110,7 @@ type Census struct {
 	offers  map[string][]keyedOffer // "" has the offers for any kind
 	running map[string][]store.RunningAttempt
 	live    map[string][]jobs.LiveRun
-	open    map[string]map[string]int64 // open jobs by kind, then by owner; nil until needed
+	open    map[string]map[string]store.OpenCount // open jobs by kind, then by owner; nil until needed
 
 	ready map[string]map[string][]jobs.Needs // by owner, then by kind; see readyNeeds
 }
@@ -144,6 +144,12 @@ func (ws *Workers) newCensus(ctx context.Context, kinds []string, offers map[wor
 	// later sorts quick.
 	slices.SortFunc(c.offers[""], func(a, b keyedOffer) int { return cmp.Compare(a.worker, b.worker) })
 
+	if slices.ContainsFunc(c.offers[""], keyedOffer.isForRuns) { // for Census.lacksRuns
+		if _, err := c.openJobs(ctx); err != nil {
+			return nil, err
+		}
+	}
+
 	if c.Running, err = ws.browser.RunningAttempts(ctx); err != nil {
 		return nil, err
 	}
@@ -170,7 +176,7 @@ func (c *Census) Workers(kind, owner string) []string {
 	isRegistered := c.programs.Find(kind) != nil
 	names := []string{}
 	for _, o := range slices.Concat(c.offers[kind], c.offers[""]) {
-		if o.accepts(kind, cmp.Or(owner, o.owner), isRegistered) {
+		if o.accepts(kind, cmp.Or(owner, o.owner), isRegistered) && !c.lacksRuns(o.workerKey, kind) {
 			names = append(names, o.worker)
 		}
 	}
@@ -178,10 +184,16 @@ func (c *Census) Workers(kind, owner string) []string {
 	return slices.Compact(names)
 }
 
+// lacksRuns reports whether a worker takes only jobs that have a run, and its owner's open jobs of the kind all have none.
+func (c *Census) lacksRuns(a workerKey, kind string) bool {
+	open := c.open[kind][a.owner]
+	return a.isForRuns() && open.All > 0 && open.InRuns == 0
+}
+
 // openJobs returns the number of open jobs by kind and owner.
-func (c *Census) openJobs(ctx context.Context) (_ map[string]map[string]int64, err error) {
+func (c *Census) openJobs(ctx context.Context) (_ map[string]map[string]store.OpenCount, err error) {
 	if c.open == nil {
-		c.open, err = c.workers.taskTable.OpenByOwner(ctx)
+		c.open, err = c.workers.taskTable.OpenByOwner(ctx, "")
 	}
 	return c.open, err
 }
@@ -217,7 +229,7 @@ func (c *Census) readReadyNeeds(ctx context.Context, owner string) (map[string][
 	var unread []string
 	for _, kind := range c.kinds {
 		switch {
-		case open[kind][owner] == 0:
+		case open[kind][owner].All == 0:
 		case len(open[kind]) == 1 && hasReadAll:
 			byKind[kind] = ofAll[kind]
 		default:

@@ -29,6 +29,6 @@ func TestOffers_workerOfTheSameNameKeepsOnlyBusyOffersAlive(t *testing.T) {
 	}
 	f.step()
 	for kind, want := range map[string]int{"k": 1, "gone": 0, "new": 1} {
-		f.want("offers for "+kind, len(f.Offers(jobs.Job{Kind: kind}, false)), want)
+		f.want("offers for "+kind, len(f.Offers(jobs.Job{Kind: kind}, "", false)), want)
 	}
 }

@@ -19,6 +19,8 @@ type Waiting struct {
 	Owner  string // "" for all owners
 	Due    int64  // queued and not delayed
 	NotDue int64  // leased or delayed
+
+	IsOfRun bool // the counts cover a single run
 }
 
 // Service describes how well the present workers cover the waiting jobs.
@@ -36,6 +38,7 @@ type candidate struct {
 	resources jobs.Needs        // zero fields mean no limit
 	program   *registry.Program // a registered program whose needs add to a job's, or nil
 	source    candidateSource
+	isForRuns bool // takes only jobs that have a run
 	isBusy    bool // runs one of the jobs
 }
 
@@ -90,10 +93,10 @@ func (c *Census) candidates(q Waiting) []candidate {
 
 	program := c.programs.Find(q.Kind)
 	for _, o := range offers {
-		if !o.requestsKind(q.Kind, program != nil) {
+		if !o.requestsKind(q.Kind, program != nil) || c.lacksRuns(o.workerKey, q.Kind) {
 			continue
 		}
-		w := candidate{name: o.worker, owner: o.owner, resources: o.resources}
+		w := candidate{name: o.worker, owner: o.owner, resources: o.resources, isForRuns: o.isForRuns()}
 		if o.isEnrolled() {
 			w.program = program
 		}
@@ -103,7 +106,7 @@ func (c *Census) candidates(q Waiting) []candidate {
 	isQuarantined := c.workers.roster.IsQuarantined
 	for _, r := range c.live[q.Kind] {
 		for _, name := range r.Workers {
-			add(candidate{name: name, owner: r.Owner, source: fromHeartbeat}, isQuarantined(name))
+			add(candidate{name: name, owner: r.Owner, source: fromHeartbeat, isForRuns: true}, isQuarantined(name))
 		}
 	}
 	for name, owner := range leaseOnlyHolders {
@@ -137,9 +140,33 @@ func (c *Census) Service(ctx context.Context, q Waiting) (s Service, err error) 
 	mayBeUnserved := func(n jobs.Needs) bool { return !mayLease(workers, q.Owner, n) }
 	if slices.ContainsFunc(ready, mayBeUnserved) {
 		s.Unserved, err = c.countUnserved(ctx, q, workers, ready)
-		s.Unserved = min(s.Unserved, q.Due)
 	}
+	s.Unserved = min(max(s.Unserved, c.countOutsideRuns(q, workers)), q.Due)
 	return s, err
+}
+
+// countOutsideRuns counts the due jobs that have no run, and whose owner's workers take only jobs that have one. If jobs
+// are delayed, the result may be too low.
+func (c *Census) countOutsideRuns(q Waiting, workers []candidate) (total int64) {
+	if q.IsOfRun || !slices.ContainsFunc(workers, func(w candidate) bool { return w.isForRuns }) {
+		return 0
+	}
+
+	others := slices.DeleteFunc(slices.Clone(workers), func(w candidate) bool { return w.isForRuns })
+	for owner, open := range c.open[q.Kind] {
+		isSelected := q.Owner == "" || owner == q.Owner
+		if isSelected && !mayLease(others, owner, jobs.Needs{}) {
+			total += open.All - open.InRuns
+		}
+	}
+
+	delayed := q.NotDue // an upper bound
+	for _, a := range c.running[q.Kind] {
+		if q.Owner == "" || q.Owner == a.Owner {
+			delayed--
+		}
+	}
+	return max(total-max(delayed, 0), 0)
 }
 
 // hasHolder reports whether one of the workers is known only by its lease.
@@ -204,7 +231,7 @@ func (c *Census) countUnserved(ctx context.Context, q Waiting, workers []candida
 		isSampled := owner == "" && q.Due > store.MaxReadyCount
 		isLowerBound := isSampled || count >= store.MaxReadyCount
 		if isLowerBound && !isServed {
-			count = max(count, open[owner]-q.NotDue)
+			count = max(count, open[owner].All-q.NotDue)
 		}
 		total += count
 	}
@@ -213,11 +240,11 @@ func (c *Census) countUnserved(ctx context.Context, q Waiting, workers []candida
 }
 
 // OtherOwners returns the sorted names of the clients whose workers ask for j's kind, but may not lease j
-// because it is not theirs.
-func (ws *Workers) OtherOwners(j jobs.Job, registered bool) []string {
+// because it is not theirs. j has the given run.
+func (ws *Workers) OtherOwners(j jobs.Job, run string, registered bool) []string {
 	var owners []string
 	for a := range ws.allOffers() {
-		if a.requestsKind(j.Kind, registered) && !a.accepts(j.Kind, j.Owner, registered) {
+		if a.requestsKind(j.Kind, registered) && a.acceptsRun(run) && !a.accepts(j.Kind, j.Owner, registered) {
 			owners = append(owners, a.owner)
 		}
 	}

@@ -166,7 +166,7 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 		return err
 	}
 
-	offers := r.cfg.Offers(v.Job, program != nil)
+	offers := r.cfg.Offers(v.Job, t.Tags.Run, program != nil)
 	var idleWorker string
 	var reservedFor time.Duration
 	if r.cfg.Reservation != nil {
@@ -189,7 +189,7 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 
 	var otherOwners []string
 	if r.cfg.OtherOwners != nil {
-		otherOwners = r.cfg.OtherOwners(v.Job, program != nil)
+		otherOwners = r.cfg.OtherOwners(v.Job, t.Tags.Run, program != nil)
 	}
 
 	isServed := len(offers) > 0 && unmetNeed(offers, needs) == ""
@@ -215,6 +215,9 @@ func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *j
 		e.Text = fmt.Sprintf("Waiting for a worker that runs the registered program %s.", program.Kind())
 	case len(offers) == 0:
 		e.Text = fmt.Sprintf("Waiting: no worker offers %s.", v.Kind)
+		if len(r.cfg.Offers(v.Job, "any run", false)) > 0 {
+			addReason(e, "A worker with --programs takes only jobs that have a run. If %s is a program, start 'workmanager worker --kind %[1]s'.", v.Kind)
+		}
 		addReason(e, "No program is registered under this name. To register a program for the fleet: 'workmanager program add %s FILE'.", v.Kind)
 		if !hasNoFleet(&st.Fleet) {
 			addReason(e, "To run an application's handlers on the fleet, with --keys and --fleet-runs handlers or both: %s.", ec2.ServeCommand(v.Kind, v.Owner))
@@ -312,7 +315,7 @@ func formatFuture(at, now time.Time) string {
 // registered programs lease the jobs of all clients.
 func (r *Reader) countJobsAhead(ctx context.Context, j jobs.Job, isRegistered bool) (ahead, visible int, err error) {
 	owner := j.Owner
-	if isRegistered || len(r.cfg.Offers(jobs.Job{Kind: j.Kind}, false)) > 0 {
+	if isRegistered || len(r.cfg.Offers(jobs.Job{Kind: j.Kind}, "", false)) > 0 {
 		owner = ""
 	}
 	ahead, err = r.store.TaskTable.AheadOfTask(ctx, j, owner, maxQueuePosition)

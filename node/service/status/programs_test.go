@@ -92,6 +92,34 @@ func TestStatus_workerOfAnotherClientDoesNotHideWaitingJobs(t *testing.T) {
 	}
 }
 
+func TestStatus_jobWithoutRunIsUnservedByWorkerWithoutKind(t *testing.T) {
+	f := newFixture(t)
+	lease := func(kind string) {
+		jobstest.Must(f.tasks.Dispatcher.Lease(f.asClient("alice"), jobs.LeaseQuery{Kind: kind, Worker: "w" + kind, TTL: time.Minute}))
+	}
+	expect := func(when string, unserved int64, workers int) {
+		t.Helper()
+		if k := f.status().Kinds[0]; k.Unserved != unserved || k.Workers != workers {
+			t.Errorf("%s: %d unserved and %d workers, want %d and %d", when, k.Unserved, k.Workers, unserved, workers)
+		}
+	}
+
+	lease("")
+	id := f.order(jobs.TaskSpec{Owner: "alice"})
+	f.order(jobs.TaskSpec{Owner: "alice"})
+	expect("without a run", 2, 0)
+	f.expect(id, "no worker offers gzip", "'workmanager worker --kind gzip'")
+
+	inRun := f.order(jobs.TaskSpec{Owner: "alice", Tags: jobs.Tags{Run: "r"}})
+	expect("beside a queued run", 2, 1)
+	f.expect(inRun, "Queued behind")
+	lease("")
+	expect("beside a running run", 2, 1)
+
+	lease("gzip")
+	expect("with a worker of the kind", 0, 2)
+}
+
 func TestStatus_namesWorkerBeforeItsFirstJob(t *testing.T) {
 	f := newFixture(t)
 	f.lease("w1")

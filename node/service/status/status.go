@@ -62,9 +62,9 @@ type Config struct {
 	Kinds func(context.Context) ([]jobs.KindCount, error)
 	// Offers returns the resources of each worker that requests jobs of j's kind and owner. Here and below, the parameter
 	// registered says whether j's kind is a registered program.
-	Offers func(j jobs.Job, registered bool) []jobs.Needs
+	Offers func(j jobs.Job, run string, registered bool) []jobs.Needs
 	// OtherOwners returns the clients whose workers request j's kind but may not lease j. It may be nil.
-	OtherOwners func(j jobs.Job, registered bool) []string
+	OtherOwners func(j jobs.Job, run string, registered bool) []string
 	// Exclusions explains why some of the workers that request jobs like j will not get j. It may be nil.
 	Exclusions func(ctx context.Context, j jobs.Job, t *jobs.Task, registered bool) []string
 	// Reservation returns an idle worker that leaves the retry of j to others, or "", and for how long. It may be nil.

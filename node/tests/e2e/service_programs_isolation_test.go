@@ -40,6 +40,7 @@ func TestProgramJobs_clientsAreIsolated(t *testing.T) {
 	}
 	run := func(c *client.Client, task client.Task) (string, error) {
 		var out bytes.Buffer
+		task.Run = "tools"
 		_, err := c.Run(t.Context(), task, &out)
 		return out.String(), err
 	}
@@ -110,7 +111,7 @@ func TestProgramJobs_clientsAreIsolated(t *testing.T) {
 		{client.Needs{Arch: other}, "needs the " + other + " architecture, which no worker has"},
 		{client.Needs{Cores: 3}, "needs 3 cores, and the largest worker has 2"},
 	} {
-		v, err := alice.Submit(t.Context(), client.Task{Kind: "echo", Needs: c.needs})
+		v, err := alice.Submit(t.Context(), client.Task{Kind: "echo", Run: "tools", Needs: c.needs})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,6 +121,18 @@ func TestProgramJobs_clientsAreIsolated(t *testing.T) {
 		if e, err := alice.Explain(t.Context(), v.ID); err != nil || !strings.Contains(e.Text, c.why) {
 			t.Errorf("explain: %q, %v, want %q", e.Text, err, c.why)
 		}
+	}
+
+	// An application's job names a handler, so the worker must not run the program of that name.
+	v, err := alice.Submit(t.Context(), client.Task{Kind: "true"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := run(alice, client.Task{Kind: "true"}); err != nil {
+		t.Errorf("a later job of a run: %v", err)
+	}
+	if e, err := alice.Explain(t.Context(), v.ID); err != nil || !strings.Contains(fmt.Sprint(e.Reasons), "'workmanager worker --kind true'") {
+		t.Errorf("a job without a run: %+v, %v, want it to wait for another worker", e, err)
 	}
 
 	for _, w := range workers {

@@ -79,7 +79,7 @@ func TestRun_workersLackAFile(t *testing.T) {
 	for i := range 3 {
 		harness.Launch(t, fmt.Sprint("worker ", i), append([]string{harness.Binary, "worker", "--programs", "--name", fmt.Sprint("w", i), "--cores", "1"}, access...)...)
 	}
-	if _, err := clients["alice"].Submit(t.Context(), client.Task{Kind: "true"}); err != nil { // the status counts no workers without a job
+	if _, err := clients["alice"].Submit(t.Context(), client.Task{Kind: "true", Run: "first"}); err != nil { // the status counts no workers without a job
 		t.Fatal(err)
 	}
 	harness.Poll(t, harness.UpTimeout, "the workers ask", func() string {

@@ -156,7 +156,7 @@ func (b *programBench) send(ctx context.Context, method, url, contentType, body 
 func (b *programBench) submitBatch(ctx context.Context, node *child, n int) error {
 	var lines strings.Builder
 	for i := range n {
-		fmt.Fprintf(&lines, `{"kind":"simulated","data":"","args":["%d","%d"]}`+"\n", node.cmd.Process.Pid, i)
+		fmt.Fprintf(&lines, `{"kind":"simulated","run":"bench","data":"","args":["%d","%d"]}`+"\n", node.cmd.Process.Pid, i)
 	}
 	reply, err := b.request(ctx, http.MethodPost, node.url+"/v1/jobs/batch", "application/x-ndjson", lines.String())
 	if got := bytes.Count(reply, []byte(`"id"`)); err == nil && got != n {

@@ -62,7 +62,7 @@ func (b *programBench) measureStartLatency(ctx context.Context, dir string, slot
 	var submits sync.WaitGroup
 	for i := 0; i < n && ctxtime.Sleep(ctx, time.Second/perSecond) == nil; i++ {
 		submits.Go(func() {
-			if _, err := b.request(ctx, http.MethodPost, node.url+"/v1/jobs?kind=simulated", "application/octet-stream", time.Since(node.begin).String()); err != nil {
+			if _, err := b.request(ctx, http.MethodPost, node.url+"/v1/jobs?kind=simulated&run=bench", "application/octet-stream", time.Since(node.begin).String()); err != nil {
 				b.fail(err)
 			}
 		})
