@@ -36,6 +36,8 @@ type Parts struct {
 	Log *slog.Logger
 	// Reload triggers a reread of the keys; if nil, the node only watches the files.
 	Reload <-chan os.Signal
+	// Hurry, unless nil, ends a shutdown's wait for the jobs of the node's worker processes when it is done.
+	Hurry context.Context
 	// Notify sends the node's state to the service manager, in the format of sd_notify; nil outside a
 	// service manager. Watchdog is the service manager's watchdog timeout, 0 for none.
 	Notify   func(state string) error
@@ -75,6 +77,7 @@ type Node struct {
 	listener      net.Listener
 	keys          *keys.Keys // nil without authentication
 	reload        <-chan os.Signal
+	hurry         context.Context
 	programs      *fleet.Programs // binaries that instances download
 	status        *status.Reader
 	debug         *debugServer     // nil if off

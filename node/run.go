@@ -21,8 +21,8 @@ const (
 	// heartbeat is how often the built-in worker renews leases and reports progress. Built-in leases do
 	// not expire, so this only refreshes the progress shown.
 	heartbeat = 500 * time.Millisecond
-	// Timeouts of the steps of a shutdown, which should take under five seconds in all.
-	// Counted from the start of the shutdown, finishTimeout bounds the wait for open leases and pulls, and
+	// Timeouts of the steps of a shutdown, which should take under five seconds once the worker processes have exited.
+	// Counted from then, finishTimeout bounds the wait for open leases and pulls, and
 	// handoverTimeout the wait for the peer to read the last rows. serverTimeout then bounds the wait for other requests.
 	finishTimeout   = time.Second
 	handoverTimeout = 2 * time.Second
@@ -73,6 +73,8 @@ func (n *Node) Run(ctx context.Context) error {
 	defer stopReplicating()
 	write, stopWrite := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopWrite()
+	hurry, endGrace := context.WithCancel(n.hurry)
+	defer endGrace()
 
 	var errs []error
 	fail := func(err error) {
@@ -85,6 +87,7 @@ func (n *Node) Run(ctx context.Context) error {
 		return start(func() error {
 			err := run()
 			if err != nil {
+				endGrace()
 				stopServe()
 			}
 			return err
@@ -122,6 +125,9 @@ func (n *Node) Run(ctx context.Context) error {
 	<-serve.Done()
 	n.notifyStopping()
 	n.debug.close()
+	if ctx.Err() != nil { // after a failure, the node may be unable to serve them
+		n.fleet.StopWorkers(hurry)
+	}
 
 	await := func(services ...*service) {
 		for _, p := range services {

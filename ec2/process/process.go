@@ -19,6 +19,8 @@ import (
 )
 
 const (
+	// nameFormat makes a worker's name from the node's process ID, the slot and a serial number.
+	nameFormat = ec2.ProcessPrefix + "%d-%d-%d"
 	// listRetention is how long an exited process stays listed.
 	listRetention = time.Hour
 	// closeTimeout replaces a longer Config.StopTime in Close, which must not delay the exit of a node that has failed.
@@ -86,6 +88,13 @@ func New(cfg Config) (*Cloud, error) {
 	return p, p.restore()
 }
 
+// IsWorkerName reports whether a name has the form that a Cloud gives its workers.
+func IsWorkerName(name string) bool {
+	var pid, slot, serial int
+	_, err := fmt.Sscanf(name, nameFormat, &pid, &slot, &serial)
+	return err == nil && name == fmt.Sprintf(nameFormat, pid, slot, serial)
+}
+
 // Instances returns the processes that run or ended in the last hour. See ec2.Cloud.
 func (c *Cloud) Instances(ctx context.Context) ([]ec2.Instance, error) {
 	c.mu.Lock()
@@ -114,7 +123,7 @@ func (c *Cloud) Launch(_ context.Context, r ec2.Request) (ec2.Instance, error) {
 	}
 
 	c.next++
-	name := fmt.Sprintf(ec2.ProcessPrefix+"%d-%d-%d", os.Getpid(), r.Slot.Slot, c.next)
+	name := fmt.Sprintf(nameFormat, os.Getpid(), r.Slot.Slot, c.next)
 	args := make([]string, len(c.cfg.Command))
 	for i, a := range c.cfg.Command {
 		args[i] = strings.ReplaceAll(a, "{name}", name)

@@ -142,6 +142,9 @@ func TestProcesses(t *testing.T) {
 	if err != nil || one.Slot != 2 || one.Gen != 5 || one.State != ec2.Running || one.Offer != cfg.Offer(2) {
 		t.Fatalf("Launch() = %+v, %v", one, err)
 	}
+	if !process.IsWorkerName(one.ID) || process.IsWorkerName(ec2.ProcessPrefix+"web1") || process.IsWorkerName(one.ID+"x") {
+		t.Errorf("IsWorkerName does not tell %s from a host's name", one.ID)
+	}
 	again, err := p.Launch(t.Context(), cfg.Request(2, 5))
 	if err != nil || again.ID != one.ID {
 		t.Errorf("the same launch again = %+v, %v, want %s", again, err, one.ID)

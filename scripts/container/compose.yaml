@@ -10,7 +10,8 @@ x-common: &common
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
-  stop_grace_period: 20s
+  # Running programs and handlers get 25 s to finish, and 5 s more before they are killed.
+  stop_grace_period: 45s
   # Delete ended jobs and outputs early if space is short, but keep them this long.
   # environment: {WORKMANAGER_MIN_RETENTION: 24h}
 
@@ -36,7 +37,7 @@ services:
     <<: *common
     command: worker --node https://a:5000,https://b:5000 --ca /run/secrets/ca --token @/run/secrets/token
     secrets: [ca, token]
-    # The worker stops first, so that it can release its jobs.
+    # The worker stops first, so that it can report its jobs.
     depends_on: [a, b]
     # The image's health check is for a node.
     healthcheck: {disable: true}

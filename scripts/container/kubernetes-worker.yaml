@@ -13,8 +13,8 @@ spec:
       labels: {app.kubernetes.io/name: mail-worker}
     spec:
       automountServiceAccountToken: false
-      # Scaling down also stops busy pods. This must exceed --shutdown-timeout, which should exceed a job's duration.
-      terminationGracePeriodSeconds: 70
+      # Scaling down also stops busy pods. Allow 20 s more than --shutdown-timeout, which should exceed a job's duration.
+      terminationGracePeriodSeconds: 80
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

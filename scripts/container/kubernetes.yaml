@@ -47,7 +47,8 @@ spec:
       labels: {app.kubernetes.io/name: workmanager}
     spec:
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 20
+      # With --fleet process, running jobs get 25 s to finish, and 5 s more before they are killed.
+      terminationGracePeriodSeconds: 45
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

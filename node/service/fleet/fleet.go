@@ -137,6 +137,24 @@ func (m *Manager) Run(ctx context.Context) (err error) {
 	return errors.Join(err, <-syncErr)
 }
 
+// StopWorkers leaves the fleet to the peer, and returns when this node's worker processes have exited. They may finish
+// their jobs, for a limited time or until hurry is done. The peer cannot keep them, because service managers and
+// containers kill them with the node. Instances on EC2 continue.
+func (m *Manager) StopWorkers(hurry context.Context) {
+	if m == nil {
+		return
+	}
+	c, ok := m.Cloud.(*processCloud)
+	if !ok {
+		return
+	}
+
+	if s := m.scheduler.Load(); s != nil {
+		s.Resign()
+	}
+	c.shutdown(hurry)
+}
+
 // awaitPeer blocks while the node waits for an absent peer after a hand-over, or until ctx is done. The node refuses all
 // workers meanwhile, so new ones would count as failed launches, and pause the fleet for longer than the wait.
 func (m *Manager) awaitPeer(ctx context.Context) {

@@ -16,7 +16,9 @@ import (
 	"workmanager/ec2"
 	"workmanager/ec2/awscloud"
 	"workmanager/ec2/process"
+	"workmanager/jobs/command"
 	"workmanager/jobs/lib/durable"
+	"workmanager/web/client/workloop"
 )
 
 const (
@@ -27,8 +29,8 @@ const (
 	processLog    = "workers.log"
 	oldProcessLog = "workers.log.1"
 	maxProcessLog = 16 << 20
-	// processStopTimeout is how long a worker gets to release its jobs. It is shorter than the node's shutdown timeout.
-	processStopTimeout = 2200 * time.Millisecond
+	// processStopTimeout is how long a worker gets, once its grace has ended, to kill its jobs and release them.
+	processStopTimeout = command.DefaultGrace + time.Second
 	// A worker exits after processIdle without a job, or after processCutoff without a response from a node.
 	processIdle, processCutoff = "90s", "30s"
 )
@@ -85,6 +87,18 @@ func (c *processCloud) Begin(context.Context) (ec2.Config, ec2.Deps, error) {
 		cfg.Shapes = ec2.Shapes{Process: {Cores: 1, Arch: runtime.GOARCH}}
 	}
 	return cfg, ec2.Deps{Cloud: c.cloud}, err
+}
+
+// shutdown stops the workers. Their jobs get a grace, which ends early if hurry is done.
+func (c *processCloud) shutdown(hurry context.Context) {
+	var timeout time.Duration // hash jobs need none, since they resume from their checkpoints
+	if c.runsPrograms() {
+		timeout = workloop.DefaultShutdownTimeout
+	}
+
+	grace, cancel := context.WithTimeout(hurry, timeout)
+	defer cancel()
+	c.cloud.Shutdown(grace)
 }
 
 func (c *processCloud) End() error { return errors.Join(c.cloud.Close(), c.out.Close()) }

@@ -18,12 +18,14 @@ import (
 
 // TestDeploy_nodeUnitSandboxesItsWorkers boots systemd in unprivileged namespaces and runs a registered
 // program, with a library of its own, on the process fleet of the packaged unit. The data directory has been
-// moved in node.env, and the backup's unit must follow.
+// moved in node.env, and the backup's unit must follow. systemd then stops two workers and the node, each in the
+// middle of a job.
 func TestDeploy_nodeUnitSandboxesItsWorkers(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, true, "gcc")
-	bootSystemd(t, "boot.sh", "RESULT operator /job nobody no-keys\nBACKUP recorded\n",
+	const want = "RESULT operator /job nobody no-keys\nBACKUP recorded\nWORKER first.second.\nNODE first.second.\n"
+	bootSystemd(t, "boot.sh", want, jobstest.Path("web/docs/workers.md"),
 		jobstest.Path("scripts/workmanager.service"), jobstest.Path("scripts/deploy/workmanager-backup.service"))
 }
 
@@ -68,7 +70,7 @@ func bootSystemd(t *testing.T, script, want string, files ...string) {
 	}
 	defer fd.Close()
 
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	ids := []syscall.SysProcIDMap{{HostID: root, Size: 1 << 16}}
 	boot := exec.CommandContext(ctx, "unshare", "--cgroup", "sh", script)

@@ -28,7 +28,8 @@ func NodeCommand(ui *term.Terminal, hangup *term.Hangup) *cli.Command {
 		Name:  "node",
 		Usage: "run a node: the queue, its API and dashboard, and built-in workers",
 		Description: "Only one process can use a data directory at a time. SIGTERM and Ctrl-C shut the node\n" +
-			"down cleanly. Acknowledged jobs survive a crash.",
+			"down cleanly. With --fleet process, it first serves for up to 25 s while its workers\n" +
+			"finish their jobs; a second signal ends that wait. Acknowledged jobs survive a crash.",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "name", Usage: "`NAME` of the node; it cannot be changed later", Value: def.Name},
 			&cli.StringFlag{Name: "listen", Usage: "serve the API at `HOST:PORT`", Value: def.Listen},
@@ -183,6 +184,12 @@ func runNode(c *cli.Context, ui *term.Terminal, hangup *term.Hangup) error {
 	}
 	if cfg.Keys.Given() || parts.Notify != nil { // systemctl reload must not stop a node without keys
 		parts.Reload = hangup.EnableReload()
+	}
+
+	if cfg.Fleet.Kind == fleet.Process {
+		var stop func()
+		parts.Hurry, stop = secondSignal()
+		defer stop()
 	}
 
 	n, err := node.New(cfg, parts)

@@ -37,3 +37,16 @@ func secondSignal(others ...os.Signal) (_ context.Context, stop func()) {
 		watching.Wait()
 	}
 }
+
+// interruptSignal replaces secondSignal for a worker of --fleet process: the context ends at SIGINT. SIGTERM may come
+// twice without effect, from a service manager that signals all processes, and from the node. The caller calls stop.
+func interruptSignal() (_ context.Context, stop func()) {
+	repeats := make(chan os.Signal, 1)
+	signal.Notify(repeats, syscall.SIGTERM)
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt)
+
+	return ctx, func() {
+		cancel()
+		signal.Stop(repeats)
+	}
+}

@@ -40,6 +40,15 @@ DefaultDependencies=no
 After=workmanager.service
 Before=test.service
 UNIT
+echo '[Service]' >default-worker.service
+sed -n '/^\[Service\]$/,/^Restart=/p' /run/test/workers.md | sed '/^ExecStart=/d' >documented-worker.service
+echo StandardOutput=append:/run/test/log >>documented-worker.service
+tee -a default-worker.service >>documented-worker.service <<UNIT
+Environment=WORKMANAGER_NODE=https://127.0.0.1:5077 WORKMANAGER_CA=/run/keys/ca.crt WORKMANAGER_TOKEN=@/run/token
+ExecStart=/usr/local/bin/workmanager worker --kind halves=/usr/local/bin/halves
+[Unit]
+DefaultDependencies=no
+UNIT
 cat >test.service <<UNIT
 [Unit]
 DefaultDependencies=no

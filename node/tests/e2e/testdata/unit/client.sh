@@ -13,4 +13,5 @@ workmanager program add probe ./probe --with tool --with libfoo.so
 echo input >input
 result=$(workmanager run input -- probe)
 test -s /var/lib/moved/last-backup
-printf '%s\nBACKUP recorded\n' "$result"
+stops=$(sh /run/test/stops.sh)
+printf '%s\nBACKUP recorded\n%s\n' "$result" "$stops"
