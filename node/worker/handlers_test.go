@@ -295,6 +295,28 @@ func TestHandlers_jobsThatSharedACrashRunAgainAlone(t *testing.T) {
 	}
 }
 
+func TestHandlers_hungJobDelaysNoNewJobAndRepeatsNoOther(t *testing.T) {
+	t.Parallel()
+	c := startNodeWithStoppedClock(t)
+	startHandlers(t, c, 3, Handlers{PerProcess: 3, timing: quickTiming})
+	g := newGate(t)
+	neighbour := submit(t, c, g.job())
+	g.awaitRuns(t, 1)
+
+	task := fakeJob("hang")
+	task.Needs.Timeout = time.Millisecond
+	hung := submit(t, c, task)
+	jobstest.Eventually(t, "a job in a new process", func() bool { return fmt.Sprint(pidOf(t, c, "pid")) != g.runs()[0] })
+
+	g.open(t)
+	if got := awaitHandled(t, c, neighbour); got.Rank != jobs.Completed || len(g.runs()) != 1 {
+		t.Errorf("the other job ran %d times: %q", len(g.runs()), got.Err)
+	}
+	if got := awaitHandled(t, c, hung); !strings.HasPrefix(got.Err, "timed out") {
+		t.Errorf("the hung job: %q", got.Err)
+	}
+}
+
 func TestHandlers_maxRSSReplacesAProcessBehindAWrapper(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()

@@ -278,8 +278,11 @@ func TestOOM_handlerProcessCostsOneSlotUnlessThePoolHasKilledIt(t *testing.T) {
 
 			tt.culprit.Args = append(tt.culprit.Args, string(g)+".crashed")
 			id := submit(t, c, tt.culprit)
-			if tt.perProcess > 1 { // the jobs run again, one at a time
+			switch tt.name {
+			case "shared process": // the jobs run again, one at a time
 				g.awaitRuns(t, 3)
+				g.open(t)
+			case "timeout": // the kill waits for the other jobs
 				g.open(t)
 			}
 			awaitHandled(t, c, id)

@@ -212,6 +212,8 @@ func (w *programWorker) runSlots(ctx, leasing context.Context, n int) error {
 			select {
 			case <-w.handlers.Retired(): // send no new lease requests, but let pending ones finish, or their jobs could be lost
 				stopRequesting()
+			case <-leasing.Done(): // replace no more processes
+				w.handlers.Retire()
 			case <-serving.Done():
 			}
 		})

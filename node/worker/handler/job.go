@@ -52,6 +52,7 @@ type outcome struct {
 	crash     *exec.Crash // see process.crash
 
 	isUnstarted bool // the job was cancelled while it waited for its handler to begin
+	isBystander bool // the process was killed because of another job, which was cancelled
 }
 
 // readOutcome reads the body of a done, fail or snooze frame. After an error, no more frames can be read.

@@ -100,7 +100,8 @@ func (p *Pool) recordHealth(err *StartError) {
 }
 
 // runProcess runs one process, which must send its hello by the deadline, and calls onHello if it does. It returns nil
-// if the process read a job, survived for stableTime, or was stopped on purpose.
+// if the process read a job, survived for stableTime, or was stopped on purpose. A process that is replaced early may
+// still be running then.
 func (p *Pool) runProcess(deadline time.Time, onHello func()) *StartError {
 	p.mu.Lock()
 	generation := p.generation
@@ -126,7 +127,18 @@ func (p *Pool) runProcess(deadline time.Time, onHello func()) *StartError {
 	onHello()
 	admitted := time.Now()
 	stable := time.AfterFunc(stableTime, p.setStable)
-	<-proc.ended
+	select {
+	case <-proc.ended:
+	case <-m.replaced:
+		p.keepers.Go(func() {
+			<-proc.ended
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.removeMember(m)
+		})
+		return nil
+	}
+
 	stable.Stop()
 	if proc.hasReadJob {
 		p.setStable()
@@ -135,8 +147,7 @@ func (p *Pool) runProcess(deadline time.Time, onHello func()) *StartError {
 	p.mu.Lock()
 	wasStopped := isClosed(p.retired) || generation != p.generation
 	isExpected := m.isDraining // the pool had asked the process to end
-	p.members = slices.DeleteFunc(p.members, func(other *member) bool { return other == m })
-	p.dispatch()
+	p.removeMember(m)
 	p.mu.Unlock()
 	if !wasStopped && !proc.hasReadJob && time.Since(admitted) < stableTime {
 		return &StartError{fmt.Errorf("the handler process has ended before its first job: %w", proc.err), proc.output.recent.Last(recentBytes)}
@@ -145,6 +156,12 @@ func (p *Pool) runProcess(deadline time.Time, onHello func()) *StartError {
 		p.cfg.Log.Warn("a handler process has ended", "err", proc.err)
 	}
 	return nil
+}
+
+// removeMember forgets a process that has ended. p.mu is held.
+func (p *Pool) removeMember(m *member) {
+	p.members = slices.DeleteFunc(p.members, func(other *member) bool { return other == m })
+	p.dispatch()
 }
 
 func (p *Pool) awaitHello(proc *process, deadline time.Time) (hello handlerwire.Frame, _ error) {
@@ -180,7 +197,7 @@ func (p *Pool) addMember(proc *process, hello handlerwire.Frame, generation int)
 		return nil, fmt.Errorf("invalid hello from the handler process: %w", err)
 	}
 
-	m := &member{process: proc, capacity: max(1, min(hello.Concurrency, p.cfg.PerProcess, p.cfg.Slots))}
+	m := &member{process: proc, capacity: max(1, min(hello.Concurrency, p.cfg.PerProcess, p.cfg.Slots)), replaced: make(chan struct{})}
 	p.members = append(p.members, m)
 	if generation != p.generation || isClosed(p.retired) {
 		m.drain()

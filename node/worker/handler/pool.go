@@ -25,6 +25,9 @@ var ErrNoProcess = errors.New("no handler process takes the job")
 // ErrBlocked is returned for a job whose process was killed because it did not call the handler in time.
 var ErrBlocked = errors.New("the event loop of the handler process is blocked")
 
+// A shared process is replaced if a cancelled job has not ended within Timing.Grace divided by replacementDivisor.
+const replacementDivisor = 5
+
 // Config describes a pool.
 type Config struct {
 	// Command returns the Path, Args, Env and Dir of the next process.
@@ -78,6 +81,8 @@ type member struct {
 	cancelled   int  // cancelled jobs that have not ended yet, and so may still get the process killed
 	isExclusive bool // its job must run alone
 	isDraining  bool // it takes no more jobs, and is stopped after the last
+
+	replaced chan struct{} // closed to start the next process before this one has ended
 }
 
 // freeSlots returns how many more jobs m can accept now.
@@ -203,8 +208,9 @@ func (m *member) drain() {
 // Run executes a job, and returns when its handler has ended. It waits for a process until the context "leasing" is done.
 // If ctx ends the handler, the error is the cause of ctx. The result is never nil.
 //
-// If a process ends before it has read the job, the job goes to another process. If a shared process ends, each
-// of its jobs runs again alone, so that a crash fails only the job that causes it, and that job has a log.
+// If a process ends before it has read the job, the job goes to another process. If a shared process crashes, each
+// of its jobs runs again alone, so that a crash fails only the job that causes it, and that job has a log. If it is
+// killed because of a cancelled job, the others may share a process again.
 func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error) {
 	for needsExclusive := false; ; {
 		m := p.acquire(ctx, leasing, needsExclusive)
@@ -225,7 +231,7 @@ func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error)
 			job.OnCrash(o.crash)
 		}
 		if isShared && errors.Is(o.err, errCrashed) {
-			needsExclusive = true
+			needsExclusive = !o.isBystander
 			continue
 		}
 		job.Log.Append(o.traceback, jobs.MaxStderrBytes)
@@ -265,14 +271,16 @@ func (p *Pool) runIn(ctx context.Context, m *member, job *Job, isShared bool) ou
 	if !isShared {
 		m.output.redirect(job.Log)
 	}
-	isCancelled := false
+
+	var replacement *time.Timer // set if the job is cancelled
 	o := m.run(ctx, job, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		isCancelled = true
 		m.cancelled++
 		p.dispatch()
+		replacement = time.AfterFunc(p.cfg.Timing.Grace/replacementDivisor, func() { p.replaceEarly(m) })
 	})
+
 	if !isShared {
 		m.output.redirect(nil)
 	}
@@ -283,7 +291,8 @@ func (p *Pool) runIn(ctx context.Context, m *member, job *Job, isShared bool) ou
 	p.running--
 	m.jobs--
 	m.isExclusive = false
-	if isCancelled {
+	if replacement != nil {
+		replacement.Stop()
 		m.cancelled--
 	}
 	if mustReplace || m.isDraining {
@@ -291,6 +300,17 @@ func (p *Pool) runIn(ctx context.Context, m *member, job *Job, isShared bool) ou
 	}
 	p.dispatch()
 	return o
+}
+
+// replaceEarly starts a successor of m, whose cancelled job has not ended promptly. Otherwise m's other slots would be
+// unusable until its kill.
+func (p *Pool) replaceEarly(m *member) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if m.capacity > 1 && !isClosed(m.replaced) {
+		m.drain()
+		close(m.replaced)
+	}
 }
 
 func (p *Pool) exceedsMaxRSS(m *member) bool {

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -53,6 +54,10 @@ type process struct {
 	mu      sync.Mutex      // guards the rest
 	calls   map[int64]*call // calls without an outcome yet, by sequence number; nil once the process has ended
 	lastSeq int64
+
+	cancelled  []*call // the calls that were cancelled, oldest first; see kill.go
+	isKilled   bool    // killed because of a call
+	hasCulprit bool    // a cancelled call was running at that kill
 }
 
 // call is a job that was given to a process.
@@ -67,6 +72,9 @@ type call struct {
 	// These are guarded by process.mu.
 	timer     *time.Timer // calls cancel; nil without a timeout
 	isWaiting bool        // a begin frame is due
+
+	cancelledAt time.Time
+	killReason  error
 }
 
 // startProcess starts c under its own supervisor, so that its children end with it.
@@ -161,13 +169,13 @@ func (p *process) finishCalls(consumed int64) {
 	for _, c := range p.calls {
 		if c.offset < consumed {
 			c.outcome = crashOutcome(c.job, p.err)
-			c.crash = p.crash
+			c.crash, c.isBystander = p.crash, p.hasCulprit
 		} else {
 			c.err = errUnread
 		}
 		close(c.done)
 	}
-	p.calls = nil
+	p.calls, p.cancelled = nil, nil
 }
 
 // stop sends end of file, and kills the process after the grace period.
@@ -235,12 +243,15 @@ func (p *process) handleFrame(f handlerwire.Frame, body io.Reader) error {
 // finishCall ends a call, unless it has ended already.
 func (p *process) finishCall(c *call, o outcome) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	if p.calls[c.seq] != nil {
 		delete(p.calls, c.seq)
+		p.cancelled = slices.DeleteFunc(p.cancelled, func(other *call) bool { return other == c })
 		c.outcome = o
 		close(c.done)
 	}
+	p.mu.Unlock()
+
+	p.killIfDue() // a kill may have waited for c
 }
 
 // register returns the call for a new job, or nil if the process has ended.
@@ -310,23 +321,16 @@ func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
 
 	onCancel()
 	cause := context.Cause(ctx)
-	grace := p.grace
-	if cause == ErrBlocked { // the timer has included the grace period
-		grace = 0
-	}
-	killer := time.AfterFunc(grace, func() {
-		p.kill(fmt.Errorf("killed %s after %s job %s was cancelled: %w", grace, job.Kind, job.ID, cause))
-	})
+	stopTimers := p.scheduleKill(c, cause)
 
 	<-sent
 	p.writeMu.Lock()
-	_ = p.writer.Write(handlerwire.Frame{Type: handlerwire.Cancel, Seq: c.seq, Reason: cause.Error()}, nil) // if this fails, the timer kills the process
+	_ = p.writer.Write(handlerwire.Frame{Type: handlerwire.Cancel, Seq: c.seq, Reason: cause.Error()}, nil) // if this fails, the process is killed
 	p.writeMu.Unlock()
 
 	<-c.done
-	if !killer.Stop() { // the kill has begun, so the process must not get another job
-		<-p.ended
-	}
+	stopTimers()
+	p.awaitKill()
 
 	if c.output != nil {
 		_ = c.output.Close() // the output is discarded
