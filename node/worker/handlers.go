@@ -128,7 +128,7 @@ func (w *programWorker) awaitHandlers(leasing context.Context) bool {
 }
 
 // attemptHandler is like programWorker.attempt, but for a job that goes to a handler process.
-func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, job *client.Taken, onCrash func(*exec.Crash)) (*exec.Result, error) {
+func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, job *client.Taken, lease *workerLease, onCrash func(*exec.Crash)) (*exec.Result, error) {
 	if err := w.checkAllowed(kind, &job.Leased); err != nil {
 		return nil, err
 	}
@@ -140,11 +140,12 @@ func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, 
 	workDir, _ := w.space.current()
 	log := new(command.Tail)
 	defer relayLog(ctx, job.Lease, log)()
-	handlerJob := &handler.Job{Leased: &job.Leased, Input: input, TempDir: workDir, Log: log, OnCrash: onCrash}
+	handlerJob := &handler.Job{Leased: &job.Leased, Input: input, TempDir: workDir, Log: log, OnCrash: onCrash, ReportStart: lease.reportStart}
 	result, err := w.handlers.Run(ctx, leasing, handlerJob)
 	if !handlerJob.IsStarted {
 		job.Lease.SetUnstarted()
 	}
+	lease.isStartedOnce = handlerJob.IsStarted && handlerJob.IsStartConfirmed
 
 	switch {
 	case err == nil:

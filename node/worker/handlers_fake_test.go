@@ -23,9 +23,13 @@ const fakeArgument = "fake-handler"
 // reportsBeginArgument, after fakeArgument, makes the process promise begin frames. It sends none.
 const reportsBeginArgument = "reports-begin"
 
+// onceName is the name of a job for which the process sends a start frame. Only one such job may run at a time.
+const onceName = "once"
+
 type fakeHandler struct {
 	socket    *os.File
 	cancelled chan struct{}
+	started   chan handlerwire.Frame
 
 	mu   sync.Mutex // guards the rest
 	leak []byte
@@ -33,7 +37,7 @@ type fakeHandler struct {
 
 func runFakeHandler() {
 	syscall.CloseOnExec(3)
-	h := &fakeHandler{socket: os.NewFile(3, "worker"), cancelled: make(chan struct{}, 10)}
+	h := &fakeHandler{socket: os.NewFile(3, "worker"), cancelled: make(chan struct{}, 10), started: make(chan handlerwire.Frame, 1)}
 	fmt.Println("starting")
 	isReporting := slices.Contains(os.Args, reportsBeginArgument)
 	h.send(handlerwire.Frame{Type: handlerwire.Hello, Protocol: 1, Kinds: []string{"a", "b"}, Concurrency: 4, ReportsBegin: isReporting}, nil)
@@ -44,6 +48,10 @@ func runFakeHandler() {
 		}
 		if f.Type == handlerwire.Cancel {
 			h.cancelled <- struct{}{}
+			continue
+		}
+		if f.Type == handlerwire.Started {
+			h.started <- f
 			continue
 		}
 		if f.Args[0] == "deaf" {
@@ -65,6 +73,14 @@ func (h *fakeHandler) handle(job handlerwire.Frame, input []byte) {
 	reply := handlerwire.Frame{Type: handlerwire.Done, Seq: job.Seq}
 	body := fmt.Append(nil, os.Getpid())
 	arg := string(job.Args[len(job.Args)-1])
+	if job.Name == onceName && job.OffersStart {
+		h.send(handlerwire.Frame{Type: handlerwire.Start, Seq: job.Seq}, nil)
+		if (<-h.started).AlreadyStarted {
+			h.send(reply, []byte("already started"))
+			return
+		}
+	}
+
 	switch job.Args[0] {
 	case "echo":
 		fmt.Println("out", job.Kind, job.Name, job.Attempt)

@@ -55,7 +55,8 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 
 	var result *exec.Result
 	defer func() { result.Close() }()
-	err := Drive(ctx, workerLease{job.Lease, w}, func(ctx context.Context) (*exec.Result, error) {
+	lease := &workerLease{lease: job.Lease, w: w}
+	err := Drive(ctx, lease, func(ctx context.Context) (*exec.Result, error) {
 		defer w.activity.addFinished(1)
 		s, err := w.scheduler.acquire(ctx, leasing, t)
 		if err != nil {
@@ -66,7 +67,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		start := time.Now()
 		oom := w.watchOOM(job, t)
 		if w.handlers != nil {
-			result, err = w.attemptHandler(ctx, leasing, kind, job, oom.recordCrash)
+			result, err = w.attemptHandler(ctx, leasing, kind, job, lease, oom.recordCrash)
 		} else {
 			result, err = w.attempt(ctx, s, kind, job)
 			oom.recordCrash(exec.CrashOf(result, err))
@@ -108,6 +109,8 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		err = client.Final(jobs.OutputTooLarge(err))
 		log(slog.LevelWarn, "job failed", "err", err)
 		return workloop.Send(ctx, job.Lease.Renew, func() error { return job.Lease.Fail(ctx, err) })
+	case !isRefused && lease.isStartedOnce && (ctx.Err() != nil || errors.Is(err, exec.ErrRelease)):
+		log(slog.LevelWarn, "job failed", "err", errInterrupted, "cause", err)
 	case !isRefused && errors.Is(err, errNoSlot):
 	case !isRefused && errors.Is(err, handler.ErrBlocked):
 		log(slog.LevelWarn, "job released", "reason", handler.ErrBlocked)

@@ -89,7 +89,7 @@ func Drive(ctx context.Context, lease Lease, attempt func(context.Context) (*exe
 	}
 	var report func() error
 	switch {
-	case errors.Is(context.Cause(leased), ErrLeaseLost):
+	case errors.Is(context.Cause(leased), ErrLeaseLost), errors.Is(err, ErrLeaseLost):
 		return ErrLeaseLost
 	case ctx.Err() != nil:
 		return errors.Join(context.Cause(ctx), lease.Release(ctx))

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/jobs/lib/ctxtime"
 	"workmanager/node/internal/exec"
 	"workmanager/web/client"
@@ -29,15 +31,42 @@ const (
 type workerLease struct {
 	lease *client.Lease
 	w     *programWorker
+
+	isStartedOnce bool // the job must start at most once, and this lease has started it
 }
 
-func (l workerLease) Keep(ctx context.Context, lost func()) { l.w.renewer.keep(ctx, l.lease, lost) }
+// errInterrupted fails an attempt that would otherwise be released; see workerLease.Release.
+var errInterrupted = errors.New("the worker has stopped or interrupted a job that must start at most once")
 
-func (l workerLease) Release(ctx context.Context) error {
+func (l *workerLease) Keep(ctx context.Context, lost func()) { l.w.renewer.keep(ctx, l.lease, lost) }
+
+// reportStart implements handler.Job.ReportStart.
+func (l *workerLease) reportStart(ctx context.Context) (isAlreadyStarted bool, _ error) {
+	err := workloop.Send(ctx, l.lease.Renew, func() error {
+		return client.SendReport(ctx, func() error { return l.lease.Start(ctx) })
+	})
+	if err == nil {
+		return false, nil
+	}
+
+	switch workloop.NodeCode(err) {
+	case jobs.CodeAlreadyStarted:
+		return true, nil
+	case jobs.CodeLeaseEnded, jobs.CodeNotFound:
+		return false, ErrLeaseLost
+	}
+	return false, fmt.Errorf("%w: report the start: %w", exec.ErrRelease, err)
+}
+
+// Release fails the attempt of a job that must not start again, with no delay, since a release would clear its start.
+func (l *workerLease) Release(ctx context.Context) error {
+	if l.isStartedOnce {
+		return l.Fail(ctx, nil, client.RetryAfter(errInterrupted, 0))
+	}
 	return l.report(ctx, client.OwnReport{IsReleased: true}, func() error { return l.lease.HandBack(ctx) })
 }
 
-func (l workerLease) Complete(ctx context.Context, r *exec.Result) error {
+func (l *workerLease) Complete(ctx context.Context, r *exec.Result) error {
 	Describe(l.lease, r)
 	mediaType := cmp.Or(r.MediaType, "application/octet-stream")
 	l.lease.SetMediaType(mediaType)
@@ -53,7 +82,7 @@ func (l workerLease) Complete(ctx context.Context, r *exec.Result) error {
 	return l.report(ctx, client.OwnReport{Output: r.Output.Bytes, Type: mediaType, Stderr: stderr}, send)
 }
 
-func (l workerLease) Fail(ctx context.Context, r *exec.Result, reason error) error {
+func (l *workerLease) Fail(ctx context.Context, r *exec.Result, reason error) error {
 	Describe(l.lease, r)
 	report := client.OwnReport{Err: reason}
 	if f, ok := errors.AsType[*exec.Failure](reason); ok {
@@ -65,7 +94,7 @@ func (l workerLease) Fail(ctx context.Context, r *exec.Result, reason error) err
 
 // report sends r in a batch. If that fails, sendAlone tries again by a route that fails over to the
 // other node.
-func (l workerLease) report(ctx context.Context, r client.OwnReport, sendAlone func() error) error {
+func (l *workerLease) report(ctx context.Context, r client.OwnReport, sendAlone func() error) error {
 	r.Lease = l.lease
 	err, _ := l.w.reporter.Do(r) // the first result is this report's error; the batch as a whole never fails
 	if err != nil {
@@ -76,7 +105,7 @@ func (l workerLease) report(ctx context.Context, r client.OwnReport, sendAlone f
 
 // renew renews the lease of a report that keeps failing. A worker whose slots all wait for reports sends no lease
 // requests, so only this call lets its cutoff timeout pass.
-func (l workerLease) renew(ctx context.Context) error {
+func (l *workerLease) renew(ctx context.Context) error {
 	err := l.lease.Renew(ctx)
 	l.w.activity.recordRequest(err)
 	return err

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -32,6 +33,28 @@ func (l *Lease) Keep(ctx context.Context, lost func()) {
 //
 // Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (l *Lease) Renew(ctx context.Context) error { return l.l.renew(ctx) }
+
+// Start reports that the job's work begins. It fails with jobs.CodeAlreadyStarted if an earlier attempt has reported that.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
+func (l *Lease) Start(ctx context.Context) error {
+	line, err := json.Marshal(api.WorkReport{Lease: l.l.ticket, Start: true})
+	if err != nil {
+		return fmt.Errorf("report a start: %w", err)
+	}
+
+	var refusal error
+	r := request{method: http.MethodPost, path: "/v1/leases"}
+	err = l.l.c.postLines(ctx, r, append(line, '\n'), 1, func(_ int, reply api.BatchLine) error {
+		if reply.Error != nil {
+			refusal = fromProblem(*reply.Error)
+		} else if reply.ID == "" {
+			return errNotANode
+		}
+		return nil
+	})
+	return cmp.Or(err, refusal)
+}
 
 // SetTiming records the program's start and duration for the next report. By default an attempt lasts
 // from the lease to the report.

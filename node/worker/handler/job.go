@@ -1,6 +1,7 @@
 package handler
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -30,6 +31,11 @@ type Job struct {
 	// OnCrash is called by Pool.Run if the job's process crashes, unless the pool has killed it. The jobs of a shared
 	// process get the same pointer.
 	OnCrash func(*exec.Crash)
+	// ReportStart is called for a start frame. It records the start at the nodes, and reports whether an earlier attempt
+	// has started the job. After an error the job is cancelled, with that error as the cause.
+	ReportStart func(context.Context) (isAlreadyStarted bool, err error)
+	// IsStartConfirmed is set by Pool.Run if a process was told that it is the first to start the job.
+	IsStartConfirmed bool
 }
 
 func (j *Job) info() *handlerwire.JobInfo {
@@ -39,7 +45,7 @@ func (j *Job) info() *handlerwire.JobInfo {
 	}
 	return &handlerwire.JobInfo{
 		ID: j.ID.String(), Kind: j.Kind, Name: j.Name, Attempt: j.Attempt, Args: args, Timeout: j.Needs.Timeout.Seconds(),
-		RetriesLeft: j.RetriesLeft, Group: j.Group, Label: j.Label, Headers: j.Headers,
+		RetriesLeft: j.RetriesLeft, Group: j.Group, Label: j.Label, Headers: j.Headers, OffersStart: true,
 	}
 }
 

@@ -66,6 +66,7 @@ type call struct {
 	seq    int64
 	offset int64         // offset of the job's frame in the stream
 	done   chan struct{} // closed when outcome is set
+	start  chan struct{} // receives a value at the start frame
 	cancel context.CancelCauseFunc
 	outcome
 
@@ -215,9 +216,9 @@ func (p *process) handleFrame(f handlerwire.Frame, body io.Reader) error {
 	wasSent := 1 <= f.Seq && f.Seq <= p.lastSeq
 	p.mu.Unlock()
 
-	isStatus := f.Type == handlerwire.Progress || f.Type == handlerwire.Begin || f.Type == handlerwire.Wait
+	isStatus := f.Type == handlerwire.Progress || f.Type == handlerwire.Begin || f.Type == handlerwire.Wait || f.Type == handlerwire.Start
 	switch {
-	case f.Type == handlerwire.Hello, f.Type == handlerwire.Job, f.Type == handlerwire.Cancel:
+	case f.Type == handlerwire.Hello, f.Type == handlerwire.Job, f.Type == handlerwire.Cancel, f.Type == handlerwire.Started:
 		return fmt.Errorf("%w: unexpected %s", handlerwire.ErrMalformed, f.Type)
 	case c == nil && wasSent && isStatus: // ignore a late frame from a thread that has outlived its job
 		return nil
@@ -225,6 +226,12 @@ func (p *process) handleFrame(f handlerwire.Frame, body io.Reader) error {
 		return fmt.Errorf("%w: %s for seq %d, which is not a running job", handlerwire.ErrMalformed, f.Type, f.Seq)
 	case f.Type == handlerwire.Begin, f.Type == handlerwire.Wait:
 		p.restartTimer(c, f.Type == handlerwire.Wait)
+		return nil
+	case f.Type == handlerwire.Start:
+		select {
+		case c.start <- struct{}{}:
+		default: // a repeated frame
+		}
 		return nil
 	case f.Type == handlerwire.Progress:
 		if err := c.job.Progress(f.Done); err != nil {
@@ -262,7 +269,7 @@ func (p *process) register(job *Job, cancel context.CancelCauseFunc) *call {
 		return nil
 	}
 	p.lastSeq++
-	c := &call{job: job, seq: p.lastSeq, offset: math.MaxInt64, done: make(chan struct{}), cancel: cancel}
+	c := &call{job: job, seq: p.lastSeq, offset: math.MaxInt64, done: make(chan struct{}), start: make(chan struct{}, 1), cancel: cancel}
 	p.calls[c.seq] = c
 	return c
 }
@@ -314,6 +321,7 @@ func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
 	go func() { // blocks if the process does not read
 		defer close(sent)
 		p.sendJob(c)
+		p.answerStart(ctx, c)
 	}()
 	if await(ctx, sent) && await(ctx, c.done) {
 		return c.outcome
@@ -324,9 +332,7 @@ func (p *process) run(ctx context.Context, job *Job, onCancel func()) outcome {
 	stopTimers := p.scheduleKill(c, cause)
 
 	<-sent
-	p.writeMu.Lock()
-	_ = p.writer.Write(handlerwire.Frame{Type: handlerwire.Cancel, Seq: c.seq, Reason: cause.Error()}, nil) // if this fails, the process is killed
-	p.writeMu.Unlock()
+	p.send(handlerwire.Frame{Type: handlerwire.Cancel, Seq: c.seq, Reason: cause.Error()})
 
 	<-c.done
 	stopTimers()
@@ -357,6 +363,41 @@ func (p *process) sendJob(c *call) {
 	case p.socket.written == c.offset: // nothing was sent: the process is dead, or exits after its other jobs
 		p.finishCall(c, outcome{err: errUnread})
 	}
+}
+
+// send writes a frame without a body.
+func (p *process) send(f handlerwire.Frame) {
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	_ = p.writer.Write(f, nil) // fails only if the process has ended, or has got end of file and is about to be killed
+}
+
+// answerStart answers the start frame of c, unless c or ctx ends first.
+func (p *process) answerStart(ctx context.Context, c *call) {
+	select {
+	case <-c.start:
+	case <-c.done:
+		return
+	case <-ctx.Done():
+		return
+	}
+
+	// The nodes accept a second start within one lease, since it could be a repeated request.
+	isAlreadyStarted := c.job.IsStartConfirmed
+	if !isAlreadyStarted {
+		var err error
+		if isAlreadyStarted, err = c.job.ReportStart(ctx); err != nil {
+			c.cancel(err)
+		}
+	}
+	if ctx.Err() != nil || isClosed(c.done) {
+		return
+	}
+
+	if !isAlreadyStarted {
+		c.job.IsStartConfirmed = true
+	}
+	p.send(handlerwire.Frame{Type: handlerwire.Started, Seq: c.seq, AlreadyStarted: isAlreadyStarted})
 }
 
 // await waits until done is closed or ctx ends, and reports whether done is closed.

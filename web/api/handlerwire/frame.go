@@ -30,13 +30,15 @@ type Type string
 // The types of frames, with their fields. All but Hello also have Seq.
 const (
 	// From the worker:
-	Job    Type = "job"    // JobInfo; the input follows
-	Cancel Type = "cancel" // Reason
+	Job     Type = "job"     // JobInfo; the input follows
+	Cancel  Type = "cancel"  // Reason
+	Started Type = "started" // AlreadyStarted; answers Start
 
 	// From the process:
 	Hello    Type = "hello"    // Protocol, Kinds, Concurrency, ReportsBegin
 	Begin    Type = "begin"    // the handler is called now, so the timeout starts
 	Wait     Type = "wait"     // the call waits for an event loop again, until the next Begin
+	Start    Type = "start"    // the job must start at most once, and waits for Started
 	Progress Type = "progress" // Done
 	Done     Type = "done"     // MediaType; the output follows
 	Fail     Type = "fail"     // Error, Final, RetryAfter; a traceback follows
@@ -45,7 +47,7 @@ const (
 
 func (t Type) isKnown() bool {
 	switch t {
-	case Job, Cancel, Hello, Begin, Wait, Progress, Done, Fail, Snooze:
+	case Job, Cancel, Started, Hello, Begin, Wait, Start, Progress, Done, Fail, Snooze:
 		return true
 	}
 	return false
@@ -72,6 +74,8 @@ type Frame struct {
 	RetryAfter *float64 `json:"retry_after,omitempty"` // replaces the usual backoff
 	Delay      float64  `json:"delay,omitempty"`
 
+	AlreadyStarted bool `json:"already_started,omitempty"` // an earlier execution has started the job
+
 	Bytes int64 `json:"bytes"` // the size of the body
 }
 
@@ -89,4 +93,6 @@ type JobInfo struct {
 	Label       string `json:"label,omitempty"`
 
 	Headers map[string]string `json:"headers,omitempty"`
+
+	OffersStart bool `json:"offers_start,omitempty"` // the worker answers a Start
 }
