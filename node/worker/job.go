@@ -134,10 +134,13 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 // mayBeCut reports whether a signal to all processes could have caused the outcome of an attempt, which would otherwise
 // be reported. ctx is the attempt's context.
 func (w *programWorker) mayBeCut(ctx context.Context, result *exec.Result, err error) bool {
-	if result == nil || w.handlers != nil {
+	switch {
+	case result == nil, err != nil && ctx.Err() != nil:
 		return false
+	case w.handlers != nil: // a handler ignores the signal, but its children do not
+		return err != nil && !client.IsSnooze(err) && !errors.Is(err, exec.ErrRelease)
 	}
-	return err == nil || ctx.Err() == nil
+	return true
 }
 
 // attempt runs the program of a job in the directory of a slot.

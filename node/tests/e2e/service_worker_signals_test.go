@@ -94,6 +94,32 @@ func TestWorker_signalToAllProcessesCompletesNoCutOutput(t *testing.T) {
 	}
 }
 
+// The handlers ignore the signal, but the child of one dies of it.
+func TestHandlers_signalToAllProcessesUsesNoRetry(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := newConformance(t, ".py", directly, harness.Binary)
+	w := c.isolated("-j", "2", "--shutdown-timeout", "1h").start("work", "1")
+
+	started, finish := filepath.Join(t.TempDir(), "started"), filepath.Join(t.TempDir(), "finish")
+	withChild := c.add("a", "shell", "echo >"+shellWord(started)+"; exec sleep 600", "retries=0", "")
+	alone := c.add("a", "await", finish, "retries=0", "finished")
+	awaitLines(t, started, 1)
+	w.AwaitText("started " + alone)
+
+	w.Signal(syscall.SIGTERM)
+	for _, pid := range descendantsByAge(w.Cmd.Process.Pid) {
+		_ = jobstest.Kill(pid, syscall.SIGTERM) // it may have exited
+	}
+	harness.WriteText(t, finish, "")
+	w.MustSucceed()
+
+	c.await(alone, "completed")
+	if j := c.node.Job(withChild); j.State != "queued" || len(j.Tries) > 0 {
+		t.Errorf("the job with a child is %s with the attempts %+v, want it released", j.State, j.Tries)
+	}
+}
+
 func TestWorker_secondSignalStopsTheProgramsAndThirdTheWorker(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
