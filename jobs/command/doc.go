@@ -1,9 +1,9 @@
 // Package command runs users' programs and kills leftover processes.
 //
 // A supervisor process starts all programs of a [Runner], each in a separate process group, which is
-// killed when the job ends. Descendants that left the group are killed when the Runner is closed or
-// the Runner's process dies, or after every job if the Runner is exclusive. The supervisor is this
-// binary, started with [Argument]: main calls [Supervise] first.
+// killed when the job ends, unless [Command.SparesGroup] objects. Descendants that left the group are
+// killed when the Runner is closed or the Runner's process dies, or after every job if the Runner is
+// exclusive. The supervisor is this binary, started with [Argument]: main calls [Supervise] first.
 //
 // On Linux the supervisor is a subreaper, and so also finds descendants whose parents have exited. On
 // other systems such a daemon survives, but cannot delay the end of the job.

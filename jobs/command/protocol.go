@@ -44,6 +44,8 @@ type controlMessage struct {
 	// KillAll makes opFinish kill all descendants of the supervisor. With opStart, it makes the supervisor
 	// set report.HasGroup if any descendants remain when the program exits.
 	KillAll bool
+	// SpareGroup makes opFinish leave the group alive, and answer at once; see Command.SparesGroup.
+	SpareGroup bool
 }
 
 type report struct {

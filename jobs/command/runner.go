@@ -51,6 +51,10 @@ type Command struct {
 	// stdout and stderr are closed. With 0, the group is killed at once and Exit.KilledInGroup stays
 	// empty. A sandbox ignores GroupWait.
 	GroupWait time.Duration
+	// SparesGroup, unless nil, is called if the program has exited with 0, its stdout and stderr are closed, and its process
+	// group still has members after GroupWait. If it returns true, those outlive the job and the Runner. It is not for an
+	// exclusive Runner.
+	SparesGroup func() bool
 	// KeepChildren lets the children of a program that has exited by itself outlive the program
 	// and the Runner. Their later output is discarded.
 	KeepChildren bool
@@ -185,7 +189,7 @@ func (r *Runner) connection() (*connection, error) {
 	return conn, nil
 }
 
-// Suspend stops all programs outside sandboxes, and their descendants. Time limits do not
+// Suspend stops all programs outside sandboxes, and their descendants except the spared groups. Time limits do not
 // advance until Resume.
 func (r *Runner) Suspend() { r.setSuspended(true, opSuspend) }
 
@@ -205,7 +209,7 @@ func (r *Runner) setSuspended(isSuspended bool, op operation) {
 	}
 }
 
-// Close kills all remaining processes and ends the supervisor.
+// Close kills all remaining processes except the spared groups, and ends the supervisor.
 func (r *Runner) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -288,12 +292,18 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 		end.HasGroup = true
 	}
 
+	isSpared := false
 	if end.HasGroup && c.GroupWait > 0 && !exit.Stopped && !exit.NeedsTerminal {
 		elapsed := r.clock.stopwatch()
 		members := r.waitForGroup(ctx, conn, end.PID, c.GroupWait)
 		members = slices.DeleteFunc(members, func(p process) bool { return hasPID(holders, p.pid) })
 		exit.Took += elapsed()
-		exit.KilledInGroup = names(members)
+
+		hasSucceeded := exit.Failure() == "" && isClosed && ctx.Err() == nil
+		isSpared = hasSucceeded && len(members) > 0 && c.SparesGroup != nil && c.SparesGroup()
+		if !isSpared {
+			exit.KilledInGroup = names(members)
+		}
 
 		// If the timeout ended the wait, the program's exit status stands. If ctx ended for another reason while
 		// members were still running, the job is incomplete, and counts as stopped.
@@ -302,7 +312,7 @@ func (r *Runner) run(ctx context.Context, c Command, s *streams, onStart func())
 	}
 
 	if end.HasGroup {
-		conn.send(controlMessage{Op: opFinish, ID: call.id, KillAll: r.Exclusive})
+		conn.send(controlMessage{Op: opFinish, ID: call.id, KillAll: r.Exclusive, SpareGroup: isSpared})
 		if end, err = conn.await(call); err != nil {
 			return exit, false, err
 		}

@@ -87,6 +87,60 @@ func TestRunner_groupEndsWithTheJobAndDaemonsWithTheRunner(t *testing.T) {
 	}
 }
 
+func TestRunner_sparedGroupOutlivesTheRunnerButDaemonsDoNot(t *testing.T) {
+	var r Runner
+	defer r.Close()
+	c := script(t, quietChild+quietDaemon)
+	c.GroupWait, c.SparesGroup = time.Millisecond, func() bool { return true }
+	pids, wait := background(t, t.Context(), &r, c, testLimits, 2)
+	if got, err := wait(); err != nil || got.Exit.KilledInGroup != nil {
+		t.Errorf("got %+v, %v", got.Exit, err)
+	}
+
+	r.Suspend()
+	awaitState(t, "T", pids[1])
+	awaitState(t, "S", pids[0])
+	r.Resume()
+
+	r.Close()
+	if child, daemon := stateOf(pids[0]), stateOf(pids[1]); child != "S" || daemon != "" {
+		t.Errorf("after Close: child %q, daemon %q; want only the child", child, daemon)
+	}
+}
+
+func TestRunner_sparesNoGroupOfAJobThatHasNotSucceeded(t *testing.T) {
+	for _, test := range []struct {
+		name, end string
+		groupWait time.Duration
+		cause     error // ends the context
+	}{
+		{name: "failure", end: "exit 1", groupWait: time.Millisecond},
+		{name: "signal", end: "kill -9 $$", groupWait: time.Millisecond},
+		{name: "a child holds a stream", end: "sleep 600 &", groupWait: time.Millisecond},
+		{name: "cancellation of the program", end: "wait", groupWait: time.Hour, cause: context.Canceled},
+		{name: "cancellation after its last command", groupWait: time.Hour, cause: context.Canceled},
+		{name: "timeout", groupWait: time.Hour, cause: errTimeout},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			r := Runner{ChildWait: time.Millisecond}
+			defer r.Close()
+			ctx, cancel := context.WithCancelCause(t.Context())
+			defer cancel(nil)
+			c := script(t, quietChild+test.end)
+			c.GroupWait, c.SparesGroup = test.groupWait, func() bool { return true }
+
+			pids, wait := background(t, ctx, &r, c, testLimits, 1)
+			if test.cause != nil {
+				cancel(test.cause)
+			}
+			if _, err := wait(); err != nil {
+				t.Error(err)
+			}
+			awaitState(t, "", pids...)
+		})
+	}
+}
+
 func TestRunner_killsAndNamesHoldersAfterTheLimit(t *testing.T) {
 	r := Runner{ChildWait: 10 * time.Millisecond}
 	defer r.Close()

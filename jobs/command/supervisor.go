@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -57,6 +58,7 @@ func Supervise() {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGINT, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 
 	s := &supervisor{reports: gob.NewEncoder(os.NewFile(runnerFD, "runner")), hasChild: make(chan struct{}, 1), programs: map[uint64]*program{}, groups: map[int]*program{}}
+	s.spared = map[int]bool{}
 	s.terminated = make(chan os.Signal, 1)
 	signal.Notify(s.terminated, syscall.SIGTERM)
 	s.inherited = inheritedDescriptors()
@@ -95,6 +97,7 @@ type supervisor struct {
 	isReportDue  bool                // a timer will call reportStarts
 	programs     map[uint64]*program // by ID; a program stays until its group is gone
 	groups       map[int]*program    // the same programs, by PID
+	spared       map[int]bool        // the groups of finished programs that get no more signals; see Command.SparesGroup
 	isSuspended  bool
 	keepsOrphans bool // at exit, spare the children of programs that have ended
 
@@ -256,6 +259,7 @@ func (s *supervisor) start(o controlMessage, fds []int) {
 	if old := s.groups[p.pid]; old != nil { // the PID was reused, so the old group is gone
 		s.removeProgram(old)
 	}
+	delete(s.spared, p.pid)
 	s.programs[p.id], s.groups[p.pid] = p, p
 	if s.isSuspended {
 		sendSignal(-p.pid, syscall.SIGSTOP)
@@ -327,6 +331,12 @@ func (s *supervisor) finish(o controlMessage) {
 	}
 
 	s.removeProgram(p)
+	if o.SpareGroup {
+		s.spared[p.pid] = true
+		s.send(report{ID: o.ID, NeedsTerminal: p.needsTerminal})
+		return
+	}
+
 	if !o.KillAll {
 		sendSignal(-p.pid, syscall.SIGKILL)
 	}
@@ -347,11 +357,16 @@ func waitUntil(timeout time.Duration, isDone func() bool) {
 	}
 }
 
-// killAll kills and reaps all descendants, without reports.
+// listControlled returns the descendants that are not in a spared group.
+func (s *supervisor) listControlled() []process {
+	return slices.DeleteFunc(listDescendants(os.Getpid()), func(p process) bool { return s.spared[p.group] })
+}
+
+// killAll kills and reaps all descendants but the spared groups, without reports.
 func (s *supervisor) killAll() {
 	var victims []process
 	if reapZombies() {
-		victims = listDescendants(os.Getpid()) // list them before their parents die, since only a subreaper adopts orphans
+		victims = s.listControlled() // list them before their parents die, since only a subreaper adopts orphans
 	}
 	for group := range s.groups {
 		sendSignal(-group, syscall.SIGKILL)
@@ -364,9 +379,10 @@ func (s *supervisor) killAll() {
 		if !reapZombies() {
 			return true
 		}
-		victims = listDescendants(os.Getpid())
-		return false
+		victims = s.listControlled()
+		return len(victims) == 0 && len(s.spared) > 0
 	})
+	reapZombies() // victims that have died since the last call
 }
 
 // reapZombies reaps the children that have exited, and reports whether others remain.
@@ -393,7 +409,7 @@ func (s *supervisor) setSuspended(isSuspended bool) {
 	seen := map[int]bool{}
 	waitUntil(killTimeout, func() bool {
 		before := len(seen)
-		for _, p := range listDescendants(os.Getpid()) {
+		for _, p := range s.listControlled() {
 			if s.groups[p.group] == nil && !seen[p.pid] {
 				seen[p.pid] = true
 				sendSignal(p.pid, sig)
@@ -481,6 +497,7 @@ func (s *supervisor) inspect() {
 				s.removeProgram(p)
 			}
 		}
+		maps.DeleteFunc(s.spared, func(group int, _ bool) bool { return !groupExists(group) })
 		shouldScan := hasTerminal && len(s.programs) > 0 && !s.isSuspended && now.After(nextScan)
 		s.mu.Unlock()
 		if !shouldScan {

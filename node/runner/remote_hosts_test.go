@@ -223,6 +223,10 @@ func testHostFiles(t *testing.T, m *testbed, sh string) {
 		m.expect(t, "", "killed sleep (pid ")
 		expectFile(t, "late", "late\n")
 	})
+	m.test(t, "a host kills the process group of a job without results too", func(t *testing.T) {
+		m.runOnHosts(t, 1, Config{Inputs: abc[:1]}, `sleep 600 >/dev/null 2>&1 &`, sh)
+		m.expect(t, "", "killed sleep (pid ")
+	})
 	m.test(t, "the directory of --out may be a link", func(t *testing.T) {
 		if err := os.Symlink(t.TempDir(), "o"); err != nil {
 			t.Fatal(err)

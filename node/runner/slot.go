@@ -39,7 +39,8 @@ type Attempt struct {
 	Spill  func() (*os.File, error)
 	Target *output.Target // the job's --out file, which owns the file from Spill
 
-	onStdinGrown func() // called by the check of WatchStdin
+	onStdinGrown func()      // called by the check of WatchStdin
+	sparesGroup  func() bool // see command.Command; only for this machine
 }
 
 // localSlot executes programs on this machine.
@@ -70,7 +71,7 @@ func (s *localSlot) Execute(ctx context.Context, a Attempt) (result *exec.Result
 		Command: command.Command{
 			Path: a.Path, Args: a.Args, Env: s.environ, ExtraEnv: a.Env, Dir: a.Dir, Stdin: stdin, WaitChildren: s.cfg.WaitChildren,
 			Spill: a.Spill, CopyStdout: a.Stdout, CopyStderr: a.Stderr, IsStreamed: a.IsStreamed, Log: a.Log,
-			KeepChildren: s.policy.KeepsChildren, Grace: s.policy.Grace, GroupWait: command.DefaultGroupWait,
+			KeepChildren: s.policy.KeepsChildren, Grace: s.policy.Grace, GroupWait: command.DefaultGroupWait, SparesGroup: a.sparesGroup,
 		},
 		Timeout: s.cfg.Timeout, MaxOutput: a.MaxOutput, TempDir: s.cfg.TempDir, KeepFailedOutput: s.policy.PrintsFailedOutput,
 	}

@@ -1,11 +1,18 @@
 package runner_test
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	. "workmanager/node/runner"
 )
 
@@ -13,13 +20,83 @@ import (
 // after the script has exited, and the other does not end.
 const leavesChildren = `exec >/dev/null 2>&1; (while kill -0 $$; do sleep 0.01; done; echo late >late) & sleep 600 &`
 
-func TestRun_waitsForTheProcessGroupAndFailsIfItKills(t *testing.T) {
+func TestRun_childFailsAJobWithReturn(t *testing.T) {
 	m := newTestbed(t)
 	m.test(t, "local", func(t *testing.T) {
-		m.run(t, 1, Config{Inputs: abc[:1], Retries: 2}, "sh", "-c", leavesChildren)
+		m.run(t, 1, Config{Inputs: abc[:1], Return: []string{"late"}, Retries: 2}, "sh", "-c", leavesChildren)
 		m.expect(t, "", "FAILED a: killed sleep (pid ", "make the program wait for its children", "!retry", "!warning")
 		expectFile(t, "late", "late\n")
 	})
+}
+
+func TestRun_quietChildOutlivesOnlyASuccessThatWroteNoResult(t *testing.T) {
+	tier.Slow(t)
+	const script = `sleep 600 >/dev/null 2>&1 & echo $! >{}.pid; case {} in a) echo ok;; b) exit 1;; c) echo ok >c.out;; esac`
+	m := newTestbed(t)
+	m.test(t, "local", func(t *testing.T) {
+		children := map[string]*os.Process{}
+		sum, err := Run(t.Context(), m.configure(Config{Inputs: abc, Out: "{}.out", Jobs: 3}, sh(script)...))
+		m.base.Executor.Close()
+		for _, name := range abc {
+			pid := jobstest.Must(strconv.Atoi(strings.TrimSpace(string(jobstest.Must(os.ReadFile(name + ".pid"))))))
+			child := jobstest.Must(os.FindProcess(pid))
+			defer child.Kill()
+			children[name] = child
+		}
+
+		if err != nil || sum.Failed != 2 {
+			t.Errorf("got %+v and %v, want 2 failed", sum, err)
+		}
+		m.expect(t, "", "FAILED b: exit 1", "FAILED c: killed sleep (pid ", "!warning")
+		expectFile(t, "a.out", "ok\n")
+		for name, child := range children {
+			if isAlive := child.Signal(syscall.Signal(0)) == nil; isAlive != (name == "a") {
+				t.Errorf("the child of %s is alive: %t", name, isAlive)
+			}
+		}
+	})
+}
+
+// The first clone starts the daemon of git's credential cache, which stays in the job's process group.
+func TestRun_gitCloneWithACredentialCacheSucceeds(t *testing.T) {
+	tier.Slow(t)
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip("needs git")
+	}
+	home := jobstest.Must(os.MkdirTemp("", "git")) // t.TempDir is too long for a socket
+	defer os.RemoveAll(home)
+	t.Setenv("GIT_CONFIG_NOSYSTEM", "1")
+	t.Setenv("GIT_CONFIG_GLOBAL", filepath.Join(home, "config"))
+	t.Setenv("GIT_TERMINAL_PROMPT", "0")
+	git := func(args ...string) {
+		t.Helper()
+		cmd := exec.Command("git", args...)
+		cmd.Dir = home
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("git %s: %v\n%s", args, err, out)
+		}
+	}
+
+	socket := "--socket=" + filepath.Join(home, "s")
+	git("config", "--global", "credential.helper", "cache --timeout=600 "+socket)
+	defer git("credential-cache", socket, "exit")
+	git("init", "--bare", "repo")
+	git("-C", "repo", "update-server-info")
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, password, _ := r.BasicAuth(); password != "secret" {
+			w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		http.FileServer(http.Dir(home)).ServeHTTP(w, r)
+	}))
+	defer server.Close()
+
+	m := newTestbed(t)
+	m.test(t, "local", func(t *testing.T) {
+		m.run(t, 0, Config{Inputs: lines("one", "two")}, "git", "clone", "-q", strings.Replace(server.URL, "//", "//user:secret@", 1)+"/repo", "{}")
+	})
+	git("clone", "-q", server.URL+"/repo", "later") // only the daemon has the password
 }
 
 func TestRun_stdinMayOnlyGrow(t *testing.T) {

@@ -237,6 +237,7 @@ func (s *slots) executeInSlot(ctx context.Context, j *Job, x *execution) {
 		slot = j.onHosts
 	}
 	a := s.connectStreams(j, x)
+	a.sparesGroup = func() bool { return !mayBeWritingResult(j) }
 	_, isFile := a.Stdout.(*os.File)
 	x.log.isDirect = isFile && a.IsStreamed && j.Slot.Host == nil
 	s.logs.begin(j.ID, &x.log)
@@ -247,6 +248,13 @@ func (s *slots) executeInSlot(ctx context.Context, j *Job, x *execution) {
 		start, stdout := x.log.Stdout.Since(0)
 		f.Stderr = exec.EncodeLog(stdout, start+int64(len(stdout)), x.Result.Stderr)
 	}
+}
+
+// mayBeWritingResult reports whether a child that has outlived the program of j may be writing a declared result. Any other
+// child, such as git's credential cache, may stay alive, as it would after a shell loop.
+func mayBeWritingResult(j *Job) bool {
+	hasWrittenTarget := j.Target != nil && journal.Stat(j.Target.Name) != j.Record.Target
+	return hasWrittenTarget || len(j.Returns) > 0
 }
 
 // connectStreams connects the program's stdin, stdout and stderr, and sets the limit on the output.
