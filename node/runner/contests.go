@@ -120,6 +120,9 @@ func (b *resultTracker) checkReused(j *Job, name string, now journal.Stamp) erro
 		return nil
 	}
 	if other.State == journal.Done && other.ID == j.Record.ID {
+		if other.IsCutShort(f.Name, now) { // an adopted record does not show that
+			return cutShort(name)
+		}
 		return nil
 	}
 	own := b.describeJob(j.JobSpec)

@@ -134,7 +134,7 @@ func listUntouchedResults(j *Job) []journal.File {
 }
 
 // findLeftByFailure returns the declared results that are still as a failed or cut-off attempt of the job left them, in
-// this invocation or an earlier one.
+// this invocation or an earlier one, or that a power cut has shortened.
 func (b *resultTracker) findLeftByFailure(j *Job) map[string]bool {
 	if b.results == nil {
 		return nil
@@ -148,7 +148,10 @@ func (b *resultTracker) findLeftByFailure(j *Job) map[string]bool {
 	for _, f := range listUntouchedResults(j) {
 		name := b.dir.resultName(f.Name)
 		a := b.findWriter(name, f.Stamp)
-		if a == nil || a.State == journal.Done || a.Job != j.Hash {
+		if a == nil || a.Job != j.Hash {
+			continue
+		}
+		if a.State == journal.Done && !a.IsCutShort(name, f.Stamp) {
 			continue
 		}
 		mayBeOfOthers := a.IsShared || a.State == journal.Started // another job may have written the file
@@ -327,11 +330,12 @@ func (r *Recorder) findMissingReturn(j *Job) *rules.LostResult {
 	return nil
 }
 
-// checkReplaced returns the error of checkReused if another attempt has overwritten a file that the program wrote.
+// checkReplaced returns a *rules.LostResult if a power cut has shortened a file that the program wrote, and the error of
+// checkReused if another attempt has overwritten one.
 func (r *Recorder) checkReplaced(j *Job) error {
 	files := j.Record.Files
 	if j.Target != nil && j.Record.WroteTarget {
-		files = append(slices.Clip(files), journal.File{Name: j.Target.Name, Role: journal.Returned})
+		files = append(slices.Clip(files), journal.File{Name: j.Target.Name, Stamp: j.Record.Target, Role: journal.Returned})
 	}
 
 	for _, f := range files {
@@ -342,11 +346,19 @@ func (r *Recorder) checkReplaced(j *Job) error {
 		if !now.Exists() || now.HasSameSizeAndMtime(f.Stamp) {
 			continue
 		}
+		if f.IsCutShort(now, j.Record.Attempt.At, j.Record.Time) {
+			return cutShort(f.Name)
+		}
 		if err := r.tracker.checkReused(j, f.Name, now); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// cutShort returns the loss of a result that a power cut has shortened.
+func cutShort(name string) *rules.LostResult {
+	return &rules.LostResult{Cause: rules.Damaged, Text: name + " is shorter than its job left it, as after a power cut"}
 }
 
 // hasOtherStdout reports whether the target of a reused job is the unchanged stdout of another attempt.

@@ -235,7 +235,8 @@ func (r *Recorder) reserveStorage(size int64) bool {
 // succeed stores the output of a successful attempt, and records the job as done.
 func (r *Recorder) succeed(j *Job, x *execution) (err error) {
 	if x.verdict.Placement == rules.InTarget {
-		j.Bytes = journal.Stat(j.Target.Name).Size
+		j.Record.Target = journal.Stat(j.Target.Name)
+		j.Bytes = j.Record.Target.Size
 	}
 	if r.cfg.Key != "" && r.cfg.Node == "" { // another run may compare the output with its target
 		if j.Record.Sum, err = r.digester.sum(x); err != nil {

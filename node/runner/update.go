@@ -154,7 +154,8 @@ func (c *updateChecker) mayBeShared(j *JobSpec, u *rules.UpdateFacts, name strin
 func (c *updateChecker) readResult(j *JobSpec, f journal.File, u *rules.UpdateFacts) rules.ResultFacts {
 	r := rules.ResultFacts{File: journal.File{Name: c.tracker.dir.resultName(f.Name), Stamp: f.Stamp}}
 	mayBeShared := c.mayBeShared(j, u, r.Name)
-	if mayBeShared && u.IsOfLastSuccess(r.Name, r.Stamp) {
+	isOfLast := u.IsOfLastSuccess(r.Name, r.Stamp) || u.Last.IsCutShort(r.Name, r.Stamp)
+	if mayBeShared && isOfLast {
 		r.Writer = u.Last // a concurrent attempt may have listed the file too
 	} else {
 		r.Writer = c.tracker.findWriter(r.Name, r.Stamp)

@@ -62,6 +62,15 @@ func (a *Attempt) Left(name string, now Stamp) bool {
 	return slices.ContainsFunc(a.Files, func(f File) bool { return f.Name == name && f.Stamp.HasSameSizeAndMtime(now) })
 }
 
+// IsCutShort reports whether a is a success, and a power cut has lost the end of a file that its program wrote. a may be nil.
+func (a *Attempt) IsCutShort(name string, now Stamp) bool {
+	if a == nil || a.State != Done {
+		return false
+	}
+	f := FindFile(a.Files, name)
+	return f != nil && f.Role != Written && f.IsCutShort(now, a.Began, a.Time)
+}
+
 // HasCreated reports whether a result that the job's line or a cell names is known to be no input, since it did not exist
 // before the job first ran. Inputs has such a result with the role Returned. a may be nil.
 func (a *Attempt) HasCreated(name string) bool {

@@ -69,7 +69,7 @@ type Record struct {
 	// Input is the stamp of the input file: taken after the job in a Done record, and otherwise before it.
 	Input Stamp
 	// Target is the stamp of the output file before the first attempt. WroteTarget is set if the program wrote that file
-	// itself.
+	// itself. A Done record of such a job has the stamp after the attempt instead, except up to 0.18.0.
 	Target      Stamp
 	WroteTarget bool
 

@@ -175,8 +175,8 @@ func (r *Results) LastSuccessOfFile(name string, isOld bool) *Attempt {
 	return r.index.doneByFile[name]
 }
 
-// FindWriter returns the attempt that has left a file in its present state, or else one that was cut off and may
-// have done so, or nil.
+// FindWriter returns the attempt that has left a file in its present state, perhaps through a power cut, or else one that was
+// cut off and may have done so, or nil.
 func (r *Results) FindWriter(name string, now Stamp) *Attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -186,6 +186,9 @@ func (r *Results) FindWriter(name string, now Stamp) *Attempt {
 	r.refresh(now)
 	last := r.index.byFile[name]
 	if last != nil && last.Left(name, now) {
+		return last
+	}
+	if last.IsCutShort(name, now) {
 		return last
 	}
 	if last != nil && last.State == Done && now.Ctime <= last.Ctime { // its stdout was never renamed to the target

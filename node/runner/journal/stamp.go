@@ -8,6 +8,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"time"
 
 	"workmanager/jobs/lib/disk"
 
@@ -34,6 +35,24 @@ func (s Stamp) HasSameMetadata(t Stamp) bool {
 
 // HasSameSizeAndMtime reports whether s and t are equal apart from Ctime and Sum, as they are after a chmod or a rename.
 func (s Stamp) HasSameSizeAndMtime(t Stamp) bool { return s.Size == t.Size && s.Mtime == t.Mtime }
+
+// maxFileTimeLag bounds how far the ctime of a new file may precede the clock.
+const maxFileTimeLag = time.Second
+
+// IsCutShort reports whether a power cut has lost the end of a file that an attempt wrote between began and ended. now is
+// the file's present stamp. It is then shorter than recorded, and yet was last changed during the attempt. What a user
+// puts in its place has a later ctime, or in a directory that was renamed, an earlier one.
+func (f File) IsCutShort(now Stamp, began, ended time.Time) bool {
+	isShorter := now.Exists() && !now.IsDir && now.Size < f.Stamp.Size
+	if !isShorter || began.IsZero() {
+		return false
+	}
+
+	isOfAttempt := began.Add(-maxFileTimeLag).UnixNano() <= now.Ctime && now.Ctime <= f.Stamp.Ctime
+	link := disk.StampOf(f.Name)
+	isLaterLink := link.Mode&unix.S_IFMT == unix.S_IFLNK && link.Ctime > ended.UnixNano()
+	return isOfAttempt && !isLaterLink
+}
 
 // Stat returns the Stamp of a file, or of a directory without the files inside.
 func Stat(name string) Stamp {
