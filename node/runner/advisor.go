@@ -74,8 +74,11 @@ func (f *commandFrontend) checkComputedName() {
 
 // Templates returns the command words and patterns that may contain column placeholders.
 func (c *Config) Templates() []string {
-	return slices.Concat([]string{c.Out}, c.Command, c.Return, c.Needs)
+	return slices.Concat(c.Command, c.patterns())
 }
+
+// patterns returns the values of --out, --return and --needs.
+func (c *Config) patterns() []string { return slices.Concat([]string{c.Out}, c.Return, c.Needs) }
 
 // memoryWarning returns a warning if one program per slot would not fit in memory, and otherwise "". need is the memory of
 // one program and total is that of the machine, in bytes. A total of 0 means that it is unknown.

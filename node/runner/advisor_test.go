@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/internal/exec"
 	. "workmanager/node/runner"
 	"workmanager/node/runner/input"
@@ -138,4 +139,35 @@ func TestRun_emptyCellThatHidesResultWarnsOnEachRun(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRun_refusesAColumnThatTheTableLacks(t *testing.T) {
+	m := newTestbed(t)
+	m.test(t, "local", func(t *testing.T) {
+		table := func(command ...string) Config {
+			cfg := csvRows(t, "person,city\nAda,London\n")
+			cfg.Columns = jobstest.Must(template.ReadColumns(t.Context(), cfg.Inputs.(*input.Table), false, command))
+			return cfg
+		}
+
+		command := []string{"echo", "{name}", "{city}"}
+		_, err := Run(t.Context(), m.configure(table(command...), command...))
+		for _, want := range []string{"{name} is not a column", "person, city", "-I {}"} {
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want an error with %q", err, want)
+			}
+		}
+		m.expect(t, "", "!warning")
+
+		cfg := table(command...)
+		cfg.Placeholder = "{}"
+		m.run(t, 0, cfg, command...)
+		m.expect(t, "{name} London\n", "warning: {name} is not a column")
+
+		writeFile(t, "London", "England\n")
+		for _, command := range [][]string{{"awk", "{print}", "{city}"}, sh("awk '{print}' {city}")} {
+			m.run(t, 0, table(command...), command...)
+			m.expect(t, "England\n", "warning: {print} is not a column")
+		}
+	})
 }

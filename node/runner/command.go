@@ -17,6 +17,7 @@ import (
 	"unicode/utf8"
 
 	"workmanager/jobs"
+	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec/gpu"
 	"workmanager/node/runner/output"
 	"workmanager/node/runner/pool"
@@ -64,7 +65,23 @@ func newCommandFrontend(cfg *Config, dir Dir, c *CommandLine, warnings *resultWa
 		f.needs = append(f.needs, syntax.ParsePattern(text))
 	}
 	f.hasNeedMatched = make([]atomic.Bool, len(f.needs))
+	if err := f.checkColumns(); err != nil {
+		return f, err
+	}
 	return f, f.findProgram()
+}
+
+// checkColumns returns an error if the command names a column that the table lacks, unless the user has chosen the placeholder.
+func (f *commandFrontend) checkColumns() error {
+	if f.cfg.Placeholder != "" {
+		return nil
+	}
+	name := f.cfg.Columns.Missing(f.cfg.Command, f.cfg.patterns())
+	if name == "" {
+		return nil
+	}
+	return fmt.Errorf("%s is not a column; the first row has: %s; correct the name, or add -I {} to pass it to the program as text",
+		name, display.List(f.cfg.Columns.FirstRow))
 }
 
 // findProgram sets the program's path and the default kind.

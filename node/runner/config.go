@@ -16,7 +16,7 @@ import (
 // Config describes one invocation of a run.
 type Config struct {
 	Command     []string // the program and its arguments, with placeholders
-	Placeholder string   // stands for the whole input; "" means {}
+	Placeholder string   // stands for the whole input; "" means {}, and refuses a column that the table lacks
 	Inputs      input.Source
 	Columns     *template.Columns // nil unless the inputs have columns
 	Lists       []string          // the files from which Inputs reads; no output may overwrite them

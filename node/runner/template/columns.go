@@ -102,12 +102,17 @@ func countNames(header, words []string) (n int) {
 
 // usesOnlyUnknown reports whether words contain what looks like a column name, but refer to no column of c.
 func (c *Columns) usesOnlyUnknown(words []string) bool {
+	return !c.isUsedBy(words) && c.Unknown(words) != ""
+}
+
+// isUsedBy reports whether words refer to a column, by its name or its number.
+func (c *Columns) isUsedBy(words []string) bool {
 	for _, word := range words {
 		if slices.ContainsFunc(Syntax{Columns: c}.ParsePattern(word), func(s segment) bool { return s.column > 0 }) {
-			return false
+			return true
 		}
 	}
-	return c.Unknown(words) != ""
+	return false
 }
 
 // Ambiguous returns the first placeholder in words whose name several columns share, or "". c may be nil.
@@ -178,9 +183,12 @@ func (c *Columns) find(name string) int {
 	return 1 + slices.IndexFunc(c.FirstRow, func(cell string) bool { return strings.EqualFold(strings.TrimSpace(cell), name) })
 }
 
+// namedPlaceholder is the pattern of text that looks like the placeholder for a named column.
+const namedPlaceholder = `\{\pL[\pL\pN_-]*(?:\.|/|//|/\.)?\}`
+
 // columnLike matches the text of a placeholder for a column, but not a shell variable, or \p{L} or \x{e9} in a regular
 // expression.
-var columnLike = lazyregexp.New(`(?:^|[^$pPx]|(?:^|[^\\])[pPx])(\{\pL[\pL\pN_-]*(?:\.|/|//|/\.)?\})`)
+var columnLike = lazyregexp.New(`(?:^|[^$pPx]|(?:^|[^\\])[pPx])(` + namedPlaceholder + `)`)
 
 // Unknown returns the first text in words that looks like a column placeholder but matches no column, or "".
 // c may be nil.

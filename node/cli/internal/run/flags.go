@@ -48,7 +48,7 @@ func runFlags() []cli.Flag {
 		&cli.BoolFlag{Name: "null", Aliases: []string{"0"}, Usage: "lines end in a NUL byte, as from find -print0", DisableDefaultText: true, Category: groupInputs},
 		&cli.StringFlag{Name: "colsep", Usage: "like --lines, with columns split at `SEP`, a character or a regular expression", Category: groupInputs},
 		&cli.BoolFlag{Name: "header", Usage: "the first row names the columns; implied by a placeholder such as {name}", DisableDefaultText: true, Category: groupInputs},
-		&cli.StringFlag{Name: "placeholder", Aliases: []string{"I"}, Usage: "`STRING` stands for the input, and {} is ordinary text", DefaultText: "{}", Category: groupInputs},
+		&cli.StringFlag{Name: "placeholder", Aliases: []string{"I"}, Usage: "`STRING` stands for the input, and {} and an unknown {name} are ordinary text", DefaultText: "{}", Category: groupInputs},
 
 		&cli.GenericFlag{Name: "needs", Value: &term.FileNames{}, Usage: "each job also reads the files that match `PATTERN`, as in '{}.bai', and runs again if they change; may be repeated", Category: groupResume},
 		&cli.GenericFlag{Name: "with", Value: &term.FileNames{}, Usage: "the jobs need `FILE`, or a directory: hosts and workers get a copy, and all jobs run again if it changes; may be repeated", Category: groupResume},
