@@ -107,15 +107,9 @@ func (o *oracleTree) ageLogName(path string, age time.Duration) {
 	jobstest.Check(o.t, os.Rename(path, dir+began.Add(-age).Format(layout)+name[len(layout):]))
 }
 
-// ageFrames changes the times of the records and attempts in a file of package journal, whose encode.go has the format.
+// ageFrames changes the times of the records and attempts in a file of package journal.
 func ageFrames(frames []byte, age time.Duration) {
-	const headerSize = 8
-	for len(frames) > headerSize {
-		end := headerSize + int(binaryenc.LittleEndian.Uint32(frames))
-		if end == headerSize || end > len(frames) { // a killed run has left a partial frame
-			return
-		}
-		payload := frames[headerSize:end]
+	editFrames(frames, func(payload []byte) {
 		f := frameEditor{rest: payload[1:], age: age}
 		switch payload[0] {
 		case 'R':
@@ -126,6 +120,19 @@ func ageFrames(frames []byte, age time.Duration) {
 		case 'E':
 			f.ageEvent()
 		}
+	})
+}
+
+// editFrames lets edit change each payload in a file of package journal, whose encode.go has the format.
+func editFrames(frames []byte, edit func(payload []byte)) {
+	const headerSize = 8
+	for len(frames) > headerSize {
+		end := headerSize + int(binaryenc.LittleEndian.Uint32(frames))
+		if end == headerSize || end > len(frames) { // a killed run has left a partial frame
+			return
+		}
+		payload := frames[headerSize:end]
+		edit(payload)
 		binaryenc.LittleEndian.PutUint32(frames[4:], crc32.Checksum(payload, crc32.MakeTable(crc32.Castagnoli)))
 		frames = frames[end:]
 	}

@@ -130,6 +130,9 @@ func newScenario(seed int) scenario {
 	if rng.IntN(3) == 0 && !s.is("backend", "worker") && !s.is("child", "daemon") {
 		s = s.withDays(rng)
 	}
+	if rng.IntN(2) == 0 && s.canCutResult() {
+		s = s.withPowerCut(rng)
+	}
 	return s.withFurtherRuns()
 }
 
@@ -385,6 +388,11 @@ func (s scenario) shell(e oracleEvent, version int) string {
 	case "declare":
 		isLeftOnHost := s.is("backend", "copy") && s.is("result", "file") && s.is("return", "") && !s.is("out", "result")
 		return map[bool]string{true: ": add --return"}[isLeftOnHost]
+	case powerCut:
+		if !s.canCutResult() {
+			return ""
+		}
+		return ": >" + oracleQuote(s.path("result", s.name(e.job))) + " # and restore its ctime; see cutResult"
 	case "rename":
 		return `mv "$PWD" "$PWD+"; cd "$PWD+"`
 	case "option", "spell", "cell", "key":
@@ -485,7 +493,7 @@ func (s scenario) program() string {
 	// The children are slow so that they outlive the program. Nothing waits for that time.
 	add(s.is("child", "holder"), `(sleep 0.05; echo "$data" >"$id.gz") &`)
 	add(s.is("child", "writer"), `(sleep 0.05; echo "$data" >"$id.gz") >/dev/null 2>&1 &`)
-	add(s.is("child", "daemon"), `sleep 60 >/dev/null 2>&1 3>&- &`)
+	add(s.is("child", "daemon"), `(for _ in $(seq 300); do [ ! -d "$CTL" ] || sleep 0.2; done) >/dev/null 2>&1 3>&- 9>&- &`) // ends with the test
 	return b.String()
 }
 

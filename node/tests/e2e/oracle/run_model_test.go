@@ -39,6 +39,7 @@ type oracleModel struct {
 	changed   map[string]bool             // by absolute path: a success of its job has changed it
 	warned    map[string]bool             // the doubts that have been reported
 	returned  map[string]returnedFile     // by absolute path
+	cuts      map[string]int64            // by absolute path: the time of a result that a power cut has emptied
 	renames   map[string]int              // by working directory; the loop's tree keeps its names
 	updates   bool                        // the present run has --update
 	variables string                      // what the present run's programs get of $LR
@@ -56,7 +57,7 @@ func newOracleModel(s scenario, loop *oracleTree) *oracleModel {
 		scenario: s, loop: loop, results: map[string][]*oracleAttempt{},
 		traces: map[string]jobTrace{}, records: map[string]resultRecord{}, tries: map[string]resultsOfTry{},
 		changed: map[string]bool{}, warned: map[string]bool{}, returned: map[string]returnedFile{}, renames: map[string]int{},
-		editors: map[string]bool{}, accepted: map[string]acceptance{},
+		editors: map[string]bool{}, accepted: map[string]acceptance{}, cuts: map[string]int64{},
 	}
 }
 
@@ -69,6 +70,10 @@ func (m *oracleModel) apply(e oracleEvent, command string, version int) {
 	}
 	m.loop.apply(e, command, version)
 	m.loop.tick()
+	if e.kind == powerCut {
+		path := m.path("result", m.name(e.job))
+		m.cuts[m.loop.abs(path)] = m.loop.file(path).time
+	}
 }
 
 type oracleAttempt struct {
@@ -315,7 +320,7 @@ func (m *oracleModel) isReusable(name string, a *oracleAttempt) bool {
 	}
 	for _, path := range a.owned {
 		exists, writer := m.loop.file(path).exists(), m.writer(name, path).attempt
-		if !exists && m.is("key", "") {
+		if !exists && m.is("key", "") || m.isCutShort(path) {
 			return false
 		}
 		if exists && writer != nil && writer.start > a.start {
@@ -616,7 +621,9 @@ func (m *oracleModel) attempt(p *prediction, e oracleEvent, name string, previou
 	if !ok || hasStdinChanged && e.fault != "append" {
 		return false
 	}
-	if m.is("child", "daemon") || m.hasCollided(p) { // rules 6 and 14
+	mayBeWriting := !m.is("return", "") || m.loop.file(result).time != oldResult.time
+	hasKilledChild := m.is("child", "daemon") && (mayBeWriting || m.usesHost(e))
+	if hasKilledChild || m.hasCollided(p) { // rules 6 and 14
 		return false
 	}
 	if m.is("result", "common") {

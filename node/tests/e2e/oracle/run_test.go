@@ -129,8 +129,21 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 			jobs:   3,
 		},
 		"a job with a killed child runs again": {
-			traits: map[string]string{"child": "daemon", "key": "yes"},
+			traits: map[string]string{"child": "daemon", "key": "yes", "result": "file", "return": "yes"},
 			events: []oracleEvent{run, run},
+		},
+		"a job whose child stays alive is done": {
+			traits: map[string]string{"child": "daemon", "key": "yes", "out": "stdout"},
+			events: []oracleEvent{run, run},
+		},
+		"a power cut empties a result before a resume": {
+			traits: map[string]string{"out": "result", "prints": "no", "result": "file"},
+			events: []oracleEvent{failure, {kind: powerCut}, run},
+			jobs:   2,
+		},
+		"a power cut empties a file of a returned directory": {
+			traits: map[string]string{"result": "dir", "return": "yes"},
+			events: []oracleEvent{run, {kind: powerCut}, update, update},
 		},
 		"a result with two spellings is not an input": {
 			traits: map[string]string{"place": "absolute", "result": "named", "return": "yes", "skips": "yes"},
@@ -271,8 +284,15 @@ func playScenario(t *testing.T, s scenario, env backendEnv) (_ *oracleFailure, h
 			if command == "" { // a simplification has left it behind
 				continue
 			}
+			if e.kind == powerCut && !m.hasFinishedResult(e.job) {
+				continue
+			}
 			script += command + "\n"
-			actual.apply(e, command, i+1)
+			if e.kind == powerCut {
+				actual.cutResult(m.path("result", m.name(e.job)))
+			} else {
+				actual.apply(e, command, i+1)
+			}
 			m.apply(e, command, i+1)
 			truth.note(e)
 			continue

@@ -162,7 +162,7 @@ func (m *oracleModel) isUpToDate(name string) bool {
 	for _, path := range m.declaredResults(name) {
 		result, a := m.loop.file(path), m.updateRecord(path)
 		switch {
-		case !result.exists():
+		case !result.exists(), m.isCutShort(path):
 			return false
 		case a != nil && (a.hasFailed || a.hasMissedInput || !m.hasSameInputs(name, a, m.inputs(name))):
 			return false
