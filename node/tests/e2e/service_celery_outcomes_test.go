@@ -20,7 +20,7 @@ func TestCelery_waitsForItsResultBackendButNotForALastingError(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_backend")
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_REDIS="+startRedis(t)).unittest("test_backend")
 }
 
 func TestCelery_revokesAndPings(t *testing.T) {

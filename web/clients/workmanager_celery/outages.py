@@ -1,10 +1,11 @@
-"""Makes a worker wait for a result backend that is down.
+"""Makes a worker wait for a result backend that is down, read-only or full.
 
 If one Redis is both broker and backend, its outage stops the tasks too. Here they would run and lose their results.
 """
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import logging
 import time
@@ -22,8 +23,12 @@ _TIMEOUT = 300.0  # for storing one state
 _FIRST_DELAY = 0.1
 _MAX_DELAY = 5.0
 
-# The names of the DB-API's errors, which SQLAlchemy and Django repeat in classes of their own.
-_OUTAGE_ERRORS = frozenset(("OperationalError", "InterfaceError"))
+_MAX_RESENT_BYTES = 1 << 20  # each try of a larger result could make a full Redis evict all other results
+_READ_ONLY_STATE = "25006"  # SQL's code for a write at a replica
+
+# The names of Redis's errors, and of the DB-API's, which SQLAlchemy and Django repeat in classes of their own.
+_OUTAGE_ERRORS = frozenset(("OperationalError", "InterfaceError", "ReadOnlyError", "OutOfMemoryError"))
+_FULL_ERRORS = frozenset(("OutOfMemoryError",))
 _LASTING_ERRORS = frozenset(("DataError", "IntegrityError", "NotSupportedError", "ProgrammingError"))
 
 
@@ -50,14 +55,16 @@ def _wrap_methods(backend_class: Any) -> None:
         """With result_backend_always_retry, Celery would retry an oversized result for ever."""
         return not _has_class(error, _LASTING_ERRORS) and bool(is_safe_to_retry(backend, error))
 
-    def store_with_retries(backend: Any, task_id: str, result: object, *args: Any, **kwargs: Any) -> Any:
+    def store_with_retries(backend: Any, task_id: str, result: object, state: str, *args: Any, **kwargs: Any) -> Any:
         has_given_up = isinstance(result, BackendStoreError)  # Celery stores that as the task's failure
         deadline = time.monotonic() + (0 if has_given_up else _TIMEOUT)
         retries = 0
         while True:
             try:
-                return store_result(backend, task_id, result, *args, **kwargs)
+                return store_result(backend, task_id, result, state, *args, **kwargs)
             except Exception as error:
+                if _has_class(error, _FULL_ERRORS):
+                    _refuse_if_large(backend, task_id, result, state)
                 if _are_retries_off(backend.app) or not _is_outage(backend, error) or not _reconnect(backend):
                     raise
                 if time.monotonic() >= deadline or retries >= backend.max_retries:
@@ -72,6 +79,14 @@ def _wrap_methods(backend_class: Any) -> None:
     backend_class.store_result = store_with_retries
 
 
+def _refuse_if_large(backend: Any, task_id: str, result: object, state: str) -> None:
+    """Raise BackendStoreError for a result that a full backend must not get again."""
+    size = len(backend.encode(backend.encode_result(result, state)))
+    if size >= _MAX_RESENT_BYTES:
+        problem = f"the result backend has no room for a result of {size} bytes; return less, or raise its maxmemory"
+        raise BackendStoreError(problem, task_id=task_id) from None  # Redis's error may quote the whole result
+
+
 def _are_retries_off(app: Celery) -> bool:
     """Report whether the user has set result_backend_always_retry to False, with or without a namespace."""
     name = "result_backend_always_retry"
@@ -81,7 +96,15 @@ def _are_retries_off(app: Celery) -> bool:
 def _is_outage(backend: Any, error: Exception) -> bool:
     """Celery's own answer misses a Django database that is down, and in older versions also Redis and SQLAlchemy."""
     is_disconnected = isinstance(error, (ConnectionError, *getattr(backend, "connection_errors", ())))
-    return is_disconnected or _has_class(error, _OUTAGE_ERRORS) or bool(backend.exception_safe_to_retry(error))
+    if is_disconnected or _has_class(error, _OUTAGE_ERRORS) or _is_read_only(error):
+        return True
+    return bool(backend.exception_safe_to_retry(error))
+
+
+def _is_read_only(error: Exception) -> bool:
+    """Report whether PostgreSQL has refused a write. The class, InternalError, also covers lasting errors."""
+    driver_error = error.__cause__ or error
+    return any(getattr(driver_error, name, None) == _READ_ONLY_STATE for name in ("sqlstate", "pgcode"))
 
 
 def _has_class(error: Exception, names: frozenset[str]) -> bool:
@@ -89,7 +112,16 @@ def _has_class(error: Exception, names: frozenset[str]) -> bool:
 
 
 def _reconnect(backend: Any) -> bool:
-    """Make Django open a new connection. Report False in a task's transaction, which cannot continue."""
+    """Close the backend's connections, since its address may now lead to another primary.
+
+    Report False in a task's Django transaction, which cannot continue.
+    """
+    if pool := getattr(vars(backend).get("client"), "connection_pool", None):  # Redis
+        pool.disconnect(inuse_connections=False)
+    if hasattr(backend, "ResultSession"):  # SQLAlchemy
+        with contextlib.suppress(Exception):  # the first session connects
+            backend.ResultSession().get_bind().dispose()
+
     connection = results.django_connection(backend)
     if connection is None:
         return True

@@ -1,4 +1,4 @@
-"""A result backend that is down, or that refuses a result."""
+"""A result backend that is down, read-only or full, or that refuses a result."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
+import redis
 import sqlalchemy
 import support
 import workmanager
@@ -29,6 +30,8 @@ if os.environ.get("SITE_ALWAYS_RETRY"):
     app.conf.result_backend_always_retry = True
 if os.environ.get("SITE_IS_IMPATIENT"):
     app.conf.result_backend_max_retries = 1
+if os.environ.get("SITE_USES_REDIS"):
+    app.conf.result_backend = os.environ["SITE_REDIS"]
 
 
 @sqlalchemy.event.listens_for(sqlalchemy.Engine, "do_connect")
@@ -97,7 +100,73 @@ class Workers(unittest.TestCase):
                 self.assertEqual(process.wait(60), 0)
 
 
+class Redis(unittest.TestCase):
+    def setUp(self) -> None:
+        self.server = redis.Redis.from_url(os.environ["SITE_REDIS"])
+        self.addCleanup(self.server.close)
+        self.backend = support.make_app("reader", result_backend=os.environ["SITE_REDIS"]).backend
+        app.set_current()
+
+    @contextlib.contextmanager
+    def as_replica(self) -> Iterator[None]:
+        with socket.socket() as primary:  # it refuses connections
+            primary.bind(("127.0.0.1", 0))
+            self.server.replicaof(*primary.getsockname())
+            try:
+                yield
+            finally:
+                self.server.replicaof("NO", "ONE")
+
+    @contextlib.contextmanager
+    def with_room(self, room: int) -> Iterator[None]:
+        self.server.config_set("maxmemory", max(self.server.info("memory")["used_memory"] + room, 1))
+        try:
+            yield
+        finally:
+            self.server.config_set("maxmemory", 0)
+
+    def test_results_outlast_a_read_only_or_full_server(self) -> None:
+        for queue, fault in ("replica", self.as_replica()), ("full", self.with_room(-(1 << 30))):
+            with self.subTest(queue), worker(queue, SITE_USES_REDIS="true") as process:
+                with fault:
+                    tasks = [repeat.apply_async([1000], queue=queue) for _ in range(3)]
+                    support.wait_for(lambda: "its state, retrying" in process.log() or "ERROR" in process.log())
+
+                for task in tasks:
+                    self.assertEqual((ended(task)["state"], len(support.records(task.id))), ("completed", 1))
+                    self.assertEqual(self.backend.get_result(task.id), "x" * 1000)
+
+    def test_each_try_has_a_new_connection(self) -> None:
+        def promote(_seconds: float) -> None:
+            self.server.replicaof("NO", "ONE")
+
+        outages.install(self.backend.app)
+        before = self.backend.client.client_id()
+        with self.as_replica(), mock.patch("time.sleep", promote), self.assertLogs("workmanager.celery"):
+            self.backend.store_result(uuid(), 1, "SUCCESS")
+        self.assertNotEqual(self.backend.client.client_id(), before)
+
+    def test_large_result_that_does_not_fit_fails_at_once_and_is_sent_once(self) -> None:
+        size = 8 << 20
+        with worker("huge", SITE_USES_REDIS="true"), self.with_room(2 << 20):
+            self.server.config_resetstat()
+            large, small = (repeat.apply_async([count], queue="huge") for count in (size, 1))
+            self.assertEqual((ended(large)["state"], ended(small)["state"]), ("failed", "completed"))
+            self.assertIn("no room for a result", ended(large)["error"])
+
+            received = self.server.info("stats")["total_net_input_bytes"]
+            self.assertEqual(received // size, 2)  # Celery both stores and publishes a result
+
+
 class Waiting(unittest.TestCase):
+    def test_only_a_read_only_postgresql_is_an_outage_among_its_internal_errors(self) -> None:
+        backend = mock.Mock(connection_errors=(), exception_safe_to_retry=lambda _: False)
+        for attribute in "sqlstate", "pgcode":  # of psycopg 3 and 2
+            for code, want in ("25006", True), ("XX000", False):
+                error = sqlalchemy.exc.InternalError("INSERT", {}, Exception())
+                error.__cause__ = type("InternalError", (Exception,), {attribute: code})()
+                self.assertEqual(outages._is_outage(backend, error), want)
+
     def wait_of(self, other: Celery, result: object = 1) -> tuple[float, Exception]:
         """Return how long a state is retried during an outage, in virtual time, and the last error."""
         outages.install(other)
