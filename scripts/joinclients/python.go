@@ -12,7 +12,7 @@ var python = language{
 	dir:    clientsDir + "/source/python",
 	output: "workmanager.py",
 	modules: []string{
-		"models", "errors", "encoding", "values", "options", "hangs", "transport", "follow_ups", "batching", "bulk", "timer", "execution",
+		"models", "errors", "encoding", "rows", "values", "options", "hangs", "transport", "follow_ups", "batching", "bulk", "timer", "execution",
 		"waiting", "awaiting", "signals", "leasing", "renewals", "worker", "handler_process", "client", "fake", "__init__",
 	},
 	comment:      "#",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextvars
+import copy
 import dataclasses
 import enum
 import json
@@ -13,6 +14,8 @@ from collections.abc import Iterable, Iterator
 from datetime import date, datetime
 from functools import lru_cache, partial
 from typing import Any, NamedTuple
+
+from .rows import _is_row, _prepare_row
 
 # Values of these types contain nothing, and are never refused.
 _PLAIN_TYPES = frozenset((str, int, bool, type(None), uuid.UUID, date, datetime))
@@ -26,10 +29,6 @@ class _Content(NamedTuple):
 
     body: bytes
     media_type: str
-
-
-class _ExpiredRow(TypeError):
-    """A commit has expired fields of a row, and its session cannot load them."""
 
 
 def _encode(value: object) -> _Content:
@@ -62,7 +61,9 @@ def _convert_value(value: Any) -> object:
     if hasattr(cls, "__pydantic_serializer__") or (hasattr(cls, "__fields__") and hasattr(cls, "parse_raw")):
         return _dump_model(value)
     if dataclasses.is_dataclass(cls):
-        return {member.name: getattr(value, member.name) for member in dataclasses.fields(cls)}
+        names = [member.name for member in dataclasses.fields(cls)]
+        prepared = _prepare_row(value, names, _is_encoding_result.get()) if _is_row(value) else value
+        return {name: getattr(value, name) for name in names} if prepared is value else prepared
     raise TypeError(f"Object of type {cls.__name__} is not JSON serializable")
 
 
@@ -72,12 +73,9 @@ def _is_secret(value: object) -> bool:
 
 def _dump_model(model: Any) -> object:
     """Return the members of a pydantic model or dataclass, in a form that the model can validate."""
-    try:
-        _check_models(model)
-    except _ExpiredRow as error:
-        if _is_encoding_result.get():
-            return f"<{error}>"  # which no reader takes for a row with default values
-        raise TypeError(str(error)) from error.__cause__
+    prepared = _prepare_models(model)
+    if prepared is not model:
+        return prepared  # which the encoder converts in turn
 
     cls = type(model)
     try:
@@ -102,9 +100,14 @@ def _dump_model(model: Any) -> object:
     return _sort_sets(dump(mode="json"), original)
 
 
-def _check_models(root: object) -> None:
-    """Load or refuse the fields that a reader would not get, of a model and of all models in it."""
+def _prepare_models(root: object) -> object:
+    """Load or refuse the fields that a reader would not get, of a model and of all models in it.
+
+    Return the model, or a copy in which rows are replaced.
+    """
     stack, seen = [root], set()  # a serializer may hide a cycle
+    rows: dict[int, object] = {}  # what to encode, by the row's id
+    is_changed = False
     while stack:
         value: Any = stack.pop()
         cls: Any = type(value)
@@ -117,14 +120,18 @@ def _check_models(root: object) -> None:
             stack += _members(value)
             continue
 
-        if hasattr(value, "_sa_instance_state"):
-            _load_row(value, names)
+        if _is_row(value):
+            rows[id(value)] = _prepare_row(value, names, _is_encoding_result.get())
+            is_changed |= rows[id(value)] is not value
+
         fields = vars(value) if hasattr(value, "__dict__") else {name: getattr(value, name, None) for name in names}
         stack += map(fields.get, names)
         stack.append(getattr(value, "__pydantic_extra__", None))
 
         if _one_way_fields(cls) and not _is_encoding_result.get():  # a result is often meant for another reader
             _read_back(value)
+
+    return copy.deepcopy(root, memo=rows) if is_changed else root
 
 
 @lru_cache(maxsize=1024)
@@ -135,18 +142,6 @@ def _dumped_fields(cls: Any) -> frozenset[str] | None:
             infos = {name: getattr(member, "field_info", member) for name, member in fields.items()}  # pydantic 1
             return frozenset(name for name, info in infos.items() if getattr(info, "exclude", None) is not True)
     return None
-
-
-def _load_row(row: Any, names: frozenset[str]) -> None:
-    """Load the fields that a row of SQLAlchemy lacks, which pydantic would silently omit."""
-    missing = sorted(names - vars(row).keys())
-    try:
-        for name in missing:
-            getattr(row, name)
-    except Exception as error:  # such as for a closed session
-        problem = f"{type(row).__name__} cannot load {', '.join(missing)}; refresh the row, or send its ID"
-        error_class = _ExpiredRow if row._sa_instance_state.expired_attributes else TypeError
-        raise error_class(problem) from error
 
 
 @lru_cache(maxsize=1024)
@@ -190,8 +185,8 @@ def _read_back(model: Any) -> None:
     cls: Any = type(model)
     try:
         text = cls.__pydantic_serializer__.to_json(model, by_alias=True, round_trip=True, warnings=False)
-        copy = cls.__pydantic_validator__.validate_json(text)
-        if copy == model:
+        read = cls.__pydantic_validator__.validate_json(text)
+        if read == model:
             return
     except Exception:  # the model refuses its own form, so its handler either fails or reads it in another way
         return
@@ -201,7 +196,7 @@ def _read_back(model: Any) -> None:
         return [part[name] for part in _nested_values(dumped) if isinstance(part, dict) and name in part]
 
     suspects = _one_way_fields(cls)
-    lost = [suspect for suspect, name in suspects.items() if values_of(name, copy) != values_of(name, model)]
+    lost = [suspect for suspect, name in suspects.items() if values_of(name, read) != values_of(name, model)]
     owner, problem = next(iter(lost or suspects))
     raise TypeError(f"{owner.__name__} {problem}")
 

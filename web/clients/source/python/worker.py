@@ -218,9 +218,9 @@ class _Worker:
         self._supervise(lambda: not self._running or self.signals > 1 or self.is_aborted, timeout)
         unfinished = [lease for lease in self._running_leases() if self._cancel(lease, "the worker is stopping")]
         self._supervise(lambda: not any(thread.is_alive() for thread in self._slot_threads), _UNWIND_TIMEOUT)
-        for lease in unfinished:
-            self._report(lease, back=True)
         self._supervise(lambda: not leasing.is_alive(), _LEASE_POLL + 1)
+        for lease in unfinished:  # last, since a handler that ignores its cancellation runs until the process exits
+            self._report(lease, back=True)
         self._supervise(lambda: not self._held, 1 if self._error else _FINAL_REPORT_TIMEOUT)
 
     def _running_leases(self) -> list[_Lease]:

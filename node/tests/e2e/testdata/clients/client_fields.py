@@ -8,16 +8,18 @@ import logging
 import random
 import socket
 import unittest
+import warnings
 from collections import Counter, deque
 from typing import Annotated, Any, Literal, Optional, Union
 
 import pydantic
 import released
-import sqlalchemy.orm
+import sqlalchemy
 import sqlmodel
 import workmanager
 from pydantic import AliasChoices, AliasGenerator, AliasPath, BaseModel, Field, RootModel, create_model, v1
 from pydantic.alias_generators import to_camel, to_pascal
+from sqlalchemy import orm
 from sqlmodel import Relationship, Session, SQLModel, create_engine, select
 from typing_extensions import TypedDict
 
@@ -59,18 +61,43 @@ class Payment(SQLModel, table=True):
     customer: Optional[Customer] = Relationship(back_populates="payments")
 
 
-class Mapped(sqlalchemy.orm.DeclarativeBase):
+class Share(SQLModel, table=True):
+    customer_id: int = sqlmodel.Field(primary_key=True)
+    year: int = sqlmodel.Field(primary_key=True)
+
+
+class Team(SQLModel, table=True):
+    id: int = sqlmodel.Field(primary_key=True)
+    users: list["User"] = Relationship(sa_relationship_kwargs={"order_by": "User.id", "cascade": "all"})
+
+
+class User(SQLModel, table=True):
+    id: int = sqlmodel.Field(primary_key=True)
+    name: str
+    secret: str
+    team_id: Optional[int] = sqlmodel.Field(None, foreign_key="team.id")
+
+
+class Mapped(orm.DeclarativeBase):
     metadata = SQLModel.metadata
 
 
 class PlainRow(Mapped):
     __tablename__ = "plain"
-    id: sqlalchemy.orm.Mapped[int] = sqlalchemy.orm.mapped_column(primary_key=True)
+    id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
 
 
-class DataclassRow(sqlalchemy.orm.MappedAsDataclass, Mapped):
+class DataclassRow(orm.MappedAsDataclass, Mapped):
     __tablename__ = "dataclass"
-    id: sqlalchemy.orm.Mapped[int] = sqlalchemy.orm.mapped_column(primary_key=True)
+    id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+
+
+class Login(orm.MappedAsDataclass, Mapped):
+    __tablename__ = "login"
+    id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+    name: orm.Mapped[str]
+    secret: orm.Mapped[str]
+    token: orm.Mapped[str] = orm.mapped_column(deferred=True)
 
 
 class Box(BaseModel, extra="allow"):
@@ -97,25 +124,31 @@ class Checked:
 
 
 def placements(row):
-    yield from (row, Receipt(payments=[row]), RootModel[list[Payment]]([row]), Box(extra=row), Box(item=deque([row])))
-    yield OldBox(item=row)
+    yield row
+    yield Receipt.model_construct(payments=[row])
+    yield RootModel[list[type(row)]]([row])
+    yield from (Box(extra=row), Box(item=deque([row])), OldBox(item=row))
     for item in [row], {"a": (row,)}, Plain(row), Checked(row), Box(item=row):
         yield from (item, Box(item=item), OldBox(item=item))
 
 
-class Rows(Case):
+class Database(Case):
     def setUp(self):
         engine = create_engine("sqlite://", poolclass=sqlalchemy.StaticPool, connect_args={"check_same_thread": False})
         self.addCleanup(engine.dispose)
         SQLModel.metadata.create_all(engine)
-
-        self.session = self.enterContext(Session(engine))
-        self.row = self.commit(Payment(cents=2500, customer=Customer()))
+        self.engine, self.session = engine, self.enterContext(Session(engine))
 
     def commit(self, row):
         self.session.add(row)
         self.session.commit()
         return row
+
+
+class Rows(Database):
+    def setUp(self):
+        super().setUp()
+        self.row = self.commit(Payment(cents=2500, customer=Customer()))
 
     def test_expired_row_is_loaded_at_any_depth(self):
         for i, value in enumerate(placements(self.row)):
@@ -158,30 +191,34 @@ class Rows(Case):
         self.session.close()
         self.assert_sent_as_before(Box(hidden=self.row))
 
-    def test_expired_result_of_a_closed_session_completes_its_job_and_is_no_row(self):
+    def test_result_of_a_closed_session_completes_its_job_with_the_key(self):
         def bill(job):
             with self.session:
-                return {"row": self.commit(Payment(cents=1)), "count": 1}
+                return {"row": self.commit(Payment(id=int(job.name), cents=1)), "count": 1}
 
         async def later(job):
             return bill(job)
 
         queue = workmanager.FakeClient({"now": bill, "later": later})
-        for kind in "now", "later":
-            output = json.loads(queue.output(queue.submit(kind)))
-            self.assertRegex(output["row"], "^<Payment cannot load cents, customer_id, id; refresh")
-            self.assertEqual(output["count"], 1)
+        for key, kind in (7, "now"), (8, "later"):
+            self.assertEqual(json.loads(queue.output(queue.submit(kind, name=str(key)))), {"row": key, "count": 1})
 
-    def test_deferred_column_is_loaded_or_refused(self):
-        query = select(Payment).options(sqlalchemy.orm.defer(Payment.cents))
+    def test_row_that_cannot_load_is_its_key_at_any_depth(self):
+        rows = self.commit(Share(customer_id=7, year=2030)), self.commit(DataclassRow(id=8))
         self.session.close()
-        self.assertEqual(json.loads(send(self.session.exec(query).one()))["cents"], 2500)
+        self.assertEqual(output_of([*rows, Box(item=rows)]), b'[[7,2030],8,{"item":[[7,2030],8]}]')
 
-        self.session.close()
-        row = self.session.exec(query).one()
-        self.session.close()
-        self.assertRaisesRegex(TypeError, "Payment cannot load cents;", send, row)
-        self.assertRaisesRegex(workmanager.JobFailed, "Payment cannot load cents;", output_of, row)
+        expected = list(placements(1))
+        for i, value in enumerate(placements(self.row)):
+            with self.subTest(placement=i), warnings.catch_warnings(action="ignore"):
+                self.assertEqual(output_of(value), output_of(expected[i]))
+
+    def test_row_is_loaded_during_a_flush(self):
+        sent = []
+        sqlalchemy.event.listen(self.session, "after_flush", lambda *_: sent.append(send(self.row)))
+        self.session.add(Customer())
+        self.session.flush()
+        self.assertIn(b'"cents":2500', sent[0])
 
     def test_row_that_was_never_stored_is_sent(self):
         self.assert_sent_as_before(Payment(cents=1))
@@ -195,6 +232,85 @@ class Rows(Case):
         row = self.commit(PlainRow(id=7))
         for value in row, Box(item=row):
             self.assertRaisesRegex((TypeError, ValueError), "PlainRow", send, value)
+
+
+class DeferredFields(Database):
+    """The column secret is never loaded. Each test runs for each way to leave it out."""
+
+    def setUp(self):
+        super().setUp()
+        self.commit(Team(id=1, users=[User(id=key, name="ann", secret="hash") for key in (1, 2)]))
+        self.commit(Login(id=1, name="ann", secret="hash", token="hash"))
+
+    def each_user(self, autoflush=True):
+        """Yield the first user, loaded in a new session by each kind of query."""
+        team, users = select(Team), select(User).order_by(User.id)
+        for name, query in {
+            "defer": users.options(orm.defer(User.secret)),
+            "raiseload": users.options(orm.defer(User.secret, raiseload=True)),
+            "load_only": users.options(orm.load_only(User.name, User.team_id)),
+            "selectinload": team.options(orm.selectinload(Team.users).defer(User.secret)),
+            "joinedload": team.options(orm.joinedload(Team.users).load_only(User.name, User.team_id)),
+        }.items():
+            with Session(self.engine, autoflush=autoflush) as self.session:
+                self.query, self.rows = name, self.session.exec(query).unique().all()
+                self.users = self.rows[0].users[:] if isinstance(self.rows[0], Team) else self.rows
+                yield self.users[0]
+
+    def assert_omitted(self, user, name="ann"):
+        for i, value in enumerate(value for value in placements(user) if not isinstance(value, Receipt)):
+            self.assertNotIn(b"hash", output_of(value), (self.query, i))
+            self.assertRaisesRegex(TypeError, "User was loaded without secret; send its ID", send, value)
+        self.assertEqual(json.loads(output_of(user)), {"id": 1, "name": name, "team_id": 1}, self.query)
+
+    def test_submit_refuses_the_row_and_a_result_omits_the_field(self):
+        for user in self.each_user():
+            self.assert_omitted(user)
+            self.session.close()
+            self.assert_omitted(user)
+
+    def test_expiry_does_not_reveal_the_field(self):
+        for user in self.each_user():
+            for _ in range(2):
+                self.session.commit()
+                self.assert_omitted(user)
+
+            self.session.expire(user, ["name"])
+            self.assert_omitted(user)
+
+            self.session.commit()
+            self.assertNotIn(b"hash", output_of([*self.rows, *self.users]))
+
+    def test_pending_changes_are_sent_and_kept(self):
+        for autoflush in True, False:
+            for user in self.each_user(autoflush):
+                self.session.commit()
+                user.name = self.users[1].name = "bob"
+                self.assert_omitted(user, "bob")
+                self.assertEqual(json.loads(output_of(self.users[1])), {"id": 2, "name": "bob", "team_id": 1})
+
+                output_of(self.rows)
+                self.session.flush()
+                self.assertEqual(self.session.exec(select(User.name)).all(), ["bob", "bob"])
+
+    def test_field_that_the_application_has_set_or_loaded_is_sent(self):
+        for autoflush in True, False:
+            for user in self.each_user(autoflush):
+                self.session.refresh(user, ["secret"])
+                self.assertEqual(json.loads(send(user))["secret"], "hash")
+
+                self.session.commit()
+                user.secret = "new"
+                self.assertEqual(json.loads(send(user)), {"id": 1, "name": "ann", "secret": "new", "team_id": 1})
+
+    def test_dataclass_omits_what_its_query_or_its_mapping_defers(self):
+        self.session.close()
+        login = self.session.exec(select(Login).options(orm.defer(Login.secret))).one()
+        for _ in range(2):
+            self.assertRaisesRegex(TypeError, "Login was loaded without secret, token;", send, login)
+            self.assertEqual(output_of(login), b'{"id":1,"name":"ann"}')
+            self.assertEqual(output_of(Box(item=login)), b'{"item":{"id":1,"name":"ann"}}')
+            self.session.commit()
 
 
 DryRun = Annotated[bool, Field(serialization_alias="dryRun")]
