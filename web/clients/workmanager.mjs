@@ -698,7 +698,8 @@ async function encode(value, toJSON = dataToJSON) {
  * @param {unknown} data
  */
 function dataToJSON(data) {
-  return stringifyValue(data, convertObject, (name, key) => {
+  const findLoss = (/** @type {unknown} */ value) => nameIfLost(value) ?? namePrivateFields(value);
+  return stringifyValue(data, convertObject, findLoss, (name, key) => {
     const member = key === "" ? "" : ` in the member ${inspect(key)}`;
     throw new TypeError(`cannot encode ${name}${member}; give bytes, text or a JSON value`);
   });
@@ -710,10 +711,10 @@ function dataToJSON(data) {
  */
 function resultToJSON(result) {
   try {
-    return stringifyValue(result, convertObject, (name) => name);
+    return stringifyValue(result, convertResultObject, nameIfLost, (name) => name);
   } catch {
     // A Map or Set may close a cycle, so name those too.
-    return stringifyValue(result, (object) => object, (name) => name);
+    return stringifyValue(result, (object) => object, nameIfLost, (name) => name);
   }
 }
 
@@ -721,17 +722,18 @@ function resultToJSON(result) {
  * Like JSON.stringify, but no value changes silently.
  * @param {unknown} root
  * @param {(object: object) => unknown} convert Returns what to encode in place of an object.
- * @param {(name: string, key: string) => string} onLoss Does the same for a value that has no form.
+ * @param {(value: unknown) => string | undefined} findLoss Returns the name of a value that has no form.
+ * @param {(name: string, key: string) => string} onLoss Returns what to encode in place of such a value.
  * @returns {string | undefined}
  */
-function stringifyValue(root, convert, onLoss) {
+function stringifyValue(root, convert, findLoss, onLoss) {
   if (isPlainJSON(root, MAX_PLAIN_DEPTH)) return JSON.stringify(root); // a replacer is several times slower
 
   const json = JSON.stringify(root, function (key, member) {
     if (member === null) return types.isDate(this[key]) ? onLoss("Invalid Date", key) : null;
 
     const value = typeof member === "object" ? convert(member) : member;
-    const name = nameIfLost(value);
+    const name = findLoss(value);
     if (name !== undefined) return onLoss(name, key);
 
     if (typeof value === "bigint") return NUMBER_MARK + value;
@@ -777,6 +779,36 @@ function convertObject(object) {
   // A DOMException is no native error, and the error of another realm is no instance of ours.
   const isError = object instanceof Error || types.isNativeError(object);
   return isError ? Object.assign({ name: object.name, message: object.message }, object) : object;
+}
+
+/**
+ * Like convertObject, but a Map may have any primitive keys that differ as text. An object orders integer keys.
+ * @param {object} object
+ */
+function convertResultObject(object) {
+  if (!types.isMap(object)) return convertObject(object);
+
+  const hasPrimitiveKeys = [...object.keys()].every((key) => Object(key) !== key && typeof key !== "symbol");
+  if (!hasPrimitiveKeys) return object;
+
+  const members = Object.fromEntries(object);
+  return Object.keys(members).length === object.size ? members : object;
+}
+
+/**
+ * Returns a name for the content of an object that has only #private fields, which only its class's source reveals.
+ * @param {any} value
+ */
+function namePrivateFields(value) {
+  if (typeof value !== "object" || Array.isArray(value) || Object.keys(value).length > 0) return undefined;
+
+  for (let prototype = Object.getPrototypeOf(value); prototype; prototype = Object.getPrototypeOf(prototype)) {
+    const { constructor } = prototype;
+    if (typeof constructor === "function" && Function.prototype.toString.call(constructor).includes("this.#")) {
+      return `the private fields of ${constructor.name || "a class"} without toJSON`;
+    }
+  }
+  return undefined;
 }
 
 /**
@@ -2849,6 +2881,8 @@ const UNWIND_TIMEOUT = 1; // for cancelled handlers to return, before their jobs
 const FINAL_REPORT_TIMEOUT = 15;
 const STUCK_LIMIT = 60; // work() throws when every slot's handler has outlived its timeout by this long
 const EXIT_TIMEOUT = 2; // a process that outlives its signalled workers by this long gets a warning
+const KILL_DELAY = 5; // from the release of a job whose handler ignores a signal's stop to the exit of the process
+const RELEASE_DELAY = `${KILL_DELAY + 1}s`; // of such a job, so that it never runs twice at once
 const MAX_SLOT_WAIT = 4 * AHEAD_TIME; // after which a job that was leased ahead is released
 
 const MAX_RENEWALS = 1000;
@@ -2858,6 +2892,8 @@ const RESEND_DELAY = 2;
 let activeWorkers = 0;
 /** @type {NodeJS.Timeout | undefined} */
 let exitTimer;
+/** @type {Set<Lease>} The jobs that were released after a signal, while their handlers still run. */
+const abandoned = new Set();
 
 /**
  * Warns if the process outlives the last of its workers, which a signal has stopped.
@@ -2871,11 +2907,27 @@ function warnUnlessExiting(warn) {
   }, EXIT_TIMEOUT * 1000).unref();
 }
 
+/**
+ * Ends the process after a delay, if it then runs an abandoned handler and no worker.
+ * @param {number} delay
+ * @param {(message: string) => void} warn
+ */
+function exitIfAbandoned(delay, warn) {
+  setTimeout(() => {
+    if (activeWorkers > 0 || abandoned.size === 0) return;
+    for (const { job } of abandoned) {
+      warn(`${jobLabel(job)}: exiting, since the handler ignores job.signal; in a server, pass signals: false`);
+    }
+    process.exit();
+  }, Math.max(delay, 0) * 1000).unref();
+}
+
 /** The state of Client.work: a task per running job, and loops that lease, renew and report. */
 class Worker {
   #transport;
   #config;
   #signals = 0;
+  #releasedAt = 0; // when a stop released the unfinished jobs
   /** @type {unknown} Why the worker cannot continue. */
   #error;
   #isClosed = false;
@@ -2927,7 +2979,10 @@ class Worker {
     } finally {
       stopSignals.unsubscribe(countSignal);
       activeWorkers--;
-      if (this.#signals > 0) warnUnlessExiting(this.#transport.warn);
+      if (this.#signals > 0) {
+        warnUnlessExiting(this.#transport.warn);
+        exitIfAbandoned(this.#releasedAt + KILL_DELAY - now(), this.#transport.warn);
+      }
       this.#isClosed = true;
       this.#mayReport.notify();
       for (const controller of this.#pending) controller.abort();
@@ -3033,9 +3088,25 @@ class Worker {
     const unfinished = [...this.#running.values()];
     for (const lease of unfinished) this.#cancel(lease, "the worker is stopping");
     await this.#supervise(() => this.#slots.size === 0, UNWIND_TIMEOUT);
-    for (const lease of unfinished) this.#report(lease, { back: true });
+    this.#releaseUnfinished(unfinished);
     await this.#supervise(() => !this.#isLeasing, LEASE_POLL + 1);
     await this.#supervise(() => this.#held.size === 0, this.#error ? 1 : FINAL_REPORT_TIMEOUT);
+  }
+
+  /**
+   * Releases the jobs that a stop has cancelled. After a signal, one whose handler still runs waits for the exit.
+   * @param {Lease[]} leases
+   */
+  #releaseUnfinished(leases) {
+    this.#releasedAt = now();
+    for (const lease of leases) {
+      if (this.#signals > 0 && lease.isStarted && this.#slots.has(lease)) {
+        abandoned.add(lease);
+        this.#report(lease, { back: true, retry_after: RELEASE_DELAY });
+      } else {
+        this.#report(lease, { back: true });
+      }
+    }
   }
 
   async #leaseLoop() {
@@ -3135,6 +3206,7 @@ class Worker {
       if (this.#running.has(lease.ticket)) await this.#execute(lease);
     } finally {
       this.#slots.delete(lease);
+      abandoned.delete(lease);
       this.#demand.record(now() - start);
     }
   }
@@ -4018,7 +4090,8 @@ export class Client {
    * the lease loses its job.
    *
    * SIGTERM, SIGINT or options.signal ends the leasing. Running handlers get shutdownTimeout, or until a
-   * second signal; then they are cancelled and their jobs released.
+   * second signal; then they are cancelled and their jobs released. After SIGTERM or SIGINT, a handler that
+   * still runs 5 s later ends the process, unless another call of work runs.
    *
    * The worker outlasts any outage. It throws if all nodes reject it, or if the handlers in all its slots
    * have outlived their timeouts by 60 s.

@@ -46,6 +46,13 @@ func TestClients_javaScriptPurge(t *testing.T) {
 	runJavaScriptTests(t, "client_purge.test.mjs")
 }
 
+// TestClients_javaScriptStops runs the tests of handlers that outlast the grace.
+func TestClients_javaScriptStops(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	runJavaScriptTests(t, "client_stops.test.mjs")
+}
+
 // runJavaScriptTests runs a file of testdata/clients against a new node.
 func runJavaScriptTests(t *testing.T, file string) {
 	t.Helper()

@@ -452,7 +452,8 @@ export class Client {
    * the lease loses its job.
    *
    * SIGTERM, SIGINT or options.signal ends the leasing. Running handlers get shutdownTimeout, or until a
-   * second signal; then they are cancelled and their jobs released.
+   * second signal; then they are cancelled and their jobs released. After SIGTERM or SIGINT, a handler that
+   * still runs 5 s later ends the process, unless another call of work runs.
    *
    * The worker outlasts any outage. It throws if all nodes reject it, or if the handlers in all its slots
    * have outlived their timeouts by 60 s.

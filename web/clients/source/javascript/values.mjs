@@ -37,7 +37,8 @@ export async function encode(value, toJSON = dataToJSON) {
  * @param {unknown} data
  */
 function dataToJSON(data) {
-  return stringifyValue(data, convertObject, (name, key) => {
+  const findLoss = (/** @type {unknown} */ value) => nameIfLost(value) ?? namePrivateFields(value);
+  return stringifyValue(data, convertObject, findLoss, (name, key) => {
     const member = key === "" ? "" : ` in the member ${inspect(key)}`;
     throw new TypeError(`cannot encode ${name}${member}; give bytes, text or a JSON value`);
   });
@@ -49,10 +50,10 @@ function dataToJSON(data) {
  */
 export function resultToJSON(result) {
   try {
-    return stringifyValue(result, convertObject, (name) => name);
+    return stringifyValue(result, convertResultObject, nameIfLost, (name) => name);
   } catch {
     // A Map or Set may close a cycle, so name those too.
-    return stringifyValue(result, (object) => object, (name) => name);
+    return stringifyValue(result, (object) => object, nameIfLost, (name) => name);
   }
 }
 
@@ -60,17 +61,18 @@ export function resultToJSON(result) {
  * Like JSON.stringify, but no value changes silently.
  * @param {unknown} root
  * @param {(object: object) => unknown} convert Returns what to encode in place of an object.
- * @param {(name: string, key: string) => string} onLoss Does the same for a value that has no form.
+ * @param {(value: unknown) => string | undefined} findLoss Returns the name of a value that has no form.
+ * @param {(name: string, key: string) => string} onLoss Returns what to encode in place of such a value.
  * @returns {string | undefined}
  */
-function stringifyValue(root, convert, onLoss) {
+function stringifyValue(root, convert, findLoss, onLoss) {
   if (isPlainJSON(root, MAX_PLAIN_DEPTH)) return JSON.stringify(root); // a replacer is several times slower
 
   const json = JSON.stringify(root, function (key, member) {
     if (member === null) return types.isDate(this[key]) ? onLoss("Invalid Date", key) : null;
 
     const value = typeof member === "object" ? convert(member) : member;
-    const name = nameIfLost(value);
+    const name = findLoss(value);
     if (name !== undefined) return onLoss(name, key);
 
     if (typeof value === "bigint") return NUMBER_MARK + value;
@@ -116,6 +118,36 @@ function convertObject(object) {
   // A DOMException is no native error, and the error of another realm is no instance of ours.
   const isError = object instanceof Error || types.isNativeError(object);
   return isError ? Object.assign({ name: object.name, message: object.message }, object) : object;
+}
+
+/**
+ * Like convertObject, but a Map may have any primitive keys that differ as text. An object orders integer keys.
+ * @param {object} object
+ */
+function convertResultObject(object) {
+  if (!types.isMap(object)) return convertObject(object);
+
+  const hasPrimitiveKeys = [...object.keys()].every((key) => Object(key) !== key && typeof key !== "symbol");
+  if (!hasPrimitiveKeys) return object;
+
+  const members = Object.fromEntries(object);
+  return Object.keys(members).length === object.size ? members : object;
+}
+
+/**
+ * Returns a name for the content of an object that has only #private fields, which only its class's source reveals.
+ * @param {any} value
+ */
+function namePrivateFields(value) {
+  if (typeof value !== "object" || Array.isArray(value) || Object.keys(value).length > 0) return undefined;
+
+  for (let prototype = Object.getPrototypeOf(value); prototype; prototype = Object.getPrototypeOf(prototype)) {
+    const { constructor } = prototype;
+    if (typeof constructor === "function" && Function.prototype.toString.call(constructor).includes("this.#")) {
+      return `the private fields of ${constructor.name || "a class"} without toJSON`;
+    }
+  }
+  return undefined;
 }
 
 /**

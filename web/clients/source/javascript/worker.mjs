@@ -1,6 +1,7 @@
 // The worker, which leases jobs, renews their leases and reports their outcomes.
 
 import { Buffer } from "node:buffer";
+import process from "node:process";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { BATCHES_IN_FLIGHT, joinLines, LineQueue, parseReplies } from "./batching.mjs";
@@ -20,6 +21,8 @@ const UNWIND_TIMEOUT = 1; // for cancelled handlers to return, before their jobs
 const FINAL_REPORT_TIMEOUT = 15;
 const STUCK_LIMIT = 60; // work() throws when every slot's handler has outlived its timeout by this long
 const EXIT_TIMEOUT = 2; // a process that outlives its signalled workers by this long gets a warning
+const KILL_DELAY = 5; // from the release of a job whose handler ignores a signal's stop to the exit of the process
+const RELEASE_DELAY = `${KILL_DELAY + 1}s`; // of such a job, so that it never runs twice at once
 const MAX_SLOT_WAIT = 4 * AHEAD_TIME; // after which a job that was leased ahead is released
 
 const MAX_RENEWALS = 1000;
@@ -29,6 +32,8 @@ const RESEND_DELAY = 2;
 let activeWorkers = 0;
 /** @type {NodeJS.Timeout | undefined} */
 let exitTimer;
+/** @type {Set<Lease>} The jobs that were released after a signal, while their handlers still run. */
+const abandoned = new Set();
 
 /**
  * Warns if the process outlives the last of its workers, which a signal has stopped.
@@ -42,11 +47,27 @@ function warnUnlessExiting(warn) {
   }, EXIT_TIMEOUT * 1000).unref();
 }
 
+/**
+ * Ends the process after a delay, if it then runs an abandoned handler and no worker.
+ * @param {number} delay
+ * @param {(message: string) => void} warn
+ */
+function exitIfAbandoned(delay, warn) {
+  setTimeout(() => {
+    if (activeWorkers > 0 || abandoned.size === 0) return;
+    for (const { job } of abandoned) {
+      warn(`${jobLabel(job)}: exiting, since the handler ignores job.signal; in a server, pass signals: false`);
+    }
+    process.exit();
+  }, Math.max(delay, 0) * 1000).unref();
+}
+
 /** The state of Client.work: a task per running job, and loops that lease, renew and report. */
 export class Worker {
   #transport;
   #config;
   #signals = 0;
+  #releasedAt = 0; // when a stop released the unfinished jobs
   /** @type {unknown} Why the worker cannot continue. */
   #error;
   #isClosed = false;
@@ -98,7 +119,10 @@ export class Worker {
     } finally {
       stopSignals.unsubscribe(countSignal);
       activeWorkers--;
-      if (this.#signals > 0) warnUnlessExiting(this.#transport.warn);
+      if (this.#signals > 0) {
+        warnUnlessExiting(this.#transport.warn);
+        exitIfAbandoned(this.#releasedAt + KILL_DELAY - now(), this.#transport.warn);
+      }
       this.#isClosed = true;
       this.#mayReport.notify();
       for (const controller of this.#pending) controller.abort();
@@ -204,9 +228,25 @@ export class Worker {
     const unfinished = [...this.#running.values()];
     for (const lease of unfinished) this.#cancel(lease, "the worker is stopping");
     await this.#supervise(() => this.#slots.size === 0, UNWIND_TIMEOUT);
-    for (const lease of unfinished) this.#report(lease, { back: true });
+    this.#releaseUnfinished(unfinished);
     await this.#supervise(() => !this.#isLeasing, LEASE_POLL + 1);
     await this.#supervise(() => this.#held.size === 0, this.#error ? 1 : FINAL_REPORT_TIMEOUT);
+  }
+
+  /**
+   * Releases the jobs that a stop has cancelled. After a signal, one whose handler still runs waits for the exit.
+   * @param {Lease[]} leases
+   */
+  #releaseUnfinished(leases) {
+    this.#releasedAt = now();
+    for (const lease of leases) {
+      if (this.#signals > 0 && lease.isStarted && this.#slots.has(lease)) {
+        abandoned.add(lease);
+        this.#report(lease, { back: true, retry_after: RELEASE_DELAY });
+      } else {
+        this.#report(lease, { back: true });
+      }
+    }
   }
 
   async #leaseLoop() {
@@ -306,6 +346,7 @@ export class Worker {
       if (this.#running.has(lease.ticket)) await this.#execute(lease);
     } finally {
       this.#slots.delete(lease);
+      abandoned.delete(lease);
       this.#demand.record(now() - start);
     }
   }

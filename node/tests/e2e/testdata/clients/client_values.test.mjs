@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { Client, FakeClient } from "../../../../../web/clients/workmanager.mjs";
-import { startWorker } from "./client_helpers.mjs";
+import { node, startWorker } from "./client_helpers.mjs";
 
 const ID = 1234567890123456789n;
 const direct = new Client({ warn() {} });
@@ -53,7 +53,9 @@ const LOST = [
   [Symbol("paid"), "Symbol(paid)"],
   [Promise.resolve(1), "[object Promise]"],
   [Object.assign(Promise.resolve(1), { id: 1 }), "[object Promise]"],
-  [new Map([[1, "a"]]), "[object Map]"],
+  [new Map([[{}, "a"]]), "[object Map]"],
+  [new Map([[Symbol("paid"), "a"]]), "[object Map]"],
+  [new Map([[1, "a"], ["1", "b"]]), "[object Map]"],
   [new WeakMap(), "[object WeakMap]"],
   [/a/, "[object RegExp]"],
   [new ArrayBuffer(1), "[object ArrayBuffer]"],
@@ -84,6 +86,66 @@ test("in a result, such a value gets its name and the job completes", async () =
   user.friends.add(user);
   assert.equal(await outputOf(user), `{"id":${ID},"friends":"[object Set]"}`);
   await assert.rejects(send(user), /circular/);
+});
+
+test("a Map with other primitive keys is an object in a result, but a submit refuses it", async () => {
+  for (const [map, want] of [
+    [new Map([[7, 1250], [2, new Map([[ID, 1]])]]), `{"2":{"${ID}":1},"7":1250}`],
+    [new Map([[true, 1], [null, 2], ["a", 3]]), '{"true":1,"null":2,"a":3}'],
+  ]) {
+    assert.equal(await outputOf(map), want);
+    assert.equal(await outputOf({ totals: map }), `{"totals":${want}}`);
+    await assert.rejects(send(map), /cannot encode \[object Map\];/);
+  }
+
+  const user = { friends: new Map() };
+  user.friends.set(1, user);
+  assert.equal(await outputOf(user), '{"friends":"[object Map]"}');
+});
+
+test("a submit refuses an object that has only private fields", async () => {
+  class Money {
+    #cents = 5;
+    format() {
+      return `${this.#cents} cents`;
+    }
+  }
+  class Euros extends Money {}
+
+  for (const queue of [direct, new FakeClient()]) {
+    for (const value of [new Money(), new Euros()]) {
+      await assert.rejects(queue.submit("refused", value), /cannot encode the private fields of Money without toJSON;/);
+      await assert.rejects(queue.submitMany([{ kind: "refused", data: { total: value } }]), /Money .* in the member 'total'/);
+    }
+  }
+  assert.equal(await outputOf({ total: new Money() }), '{"total":{}}');
+});
+
+test("an object without a field is sent if it hides nothing, and a response may be returned", async () => {
+  class Empty {}
+  class Options {
+    get isUrgent() {
+      return this.priority > 5;
+    }
+  }
+  class Money {
+    #cents = 5;
+    toJSON() {
+      return this.#cents;
+    }
+  }
+  class Order {
+    #cache = 5;
+    id = 7;
+    cached() {
+      return this.#cache;
+    }
+  }
+  assert.equal((await send([new Empty(), new Options(), new Money(), new Order()])).text, '[{},{},5,{"id":7}]');
+
+  const response = await fetch(`${node}/readyz`);
+  await response.text();
+  assert.equal(JSON.parse(await outputOf({ status: response.status, response, headers: response.headers })).status, 200);
 });
 
 test("what JSON has a form for keeps its bytes, which keys compare", async () => {
