@@ -23,6 +23,8 @@ type Brief struct {
 	Group      Group
 	Headers    map[string]string
 
+	OmitsTimeout bool // see Task.OmitsTimeout
+
 	Output     int64 // size of a completed job's output, in bytes
 	OutputType string
 
@@ -34,7 +36,7 @@ type Brief struct {
 
 func NewBrief(spec *TaskSpec, action []byte) *Brief {
 	b := &Brief{Name: spec.Name, Tags: spec.Tags, Retries: spec.Retries, Needs: spec.Needs, Action: action, RunAt: spec.StartAfter(time.Time{}), MaxBackoff: spec.MaxBackoff, Group: spec.Group}
-	b.Headers = spec.Headers
+	b.Headers, b.OmitsTimeout = spec.Headers, spec.OmitsTimeout
 	if spec.Input != nil {
 		b.Input = spec.Input.Content().Size
 	}
@@ -210,7 +212,8 @@ func cmpBriefs(a, b *Brief) int {
 	return cmp.Or(run, strings.Compare(a.Name, b.Name), cmp.Compare(a.Retries, b.Retries), cmp.Compare(a.Needs.Cores, b.Needs.Cores),
 		cmp.Compare(a.Needs.Memory, b.Needs.Memory), cmp.Compare(a.Needs.Timeout, b.Needs.Timeout), strings.Compare(a.Needs.Arch, b.Needs.Arch), cmp.Compare(a.Input, b.Input),
 		strings.Compare(a.Tags.Run, b.Tags.Run), strings.Compare(a.Tags.Label, b.Tags.Label), strings.Compare(a.Tags.Output, b.Tags.Output),
-		-a.RunAt.Compare(b.RunAt), cmp.Compare(a.MaxBackoff, b.MaxBackoff), a.Group.compare(b.Group))
+		-a.RunAt.Compare(b.RunAt), cmp.Compare(a.MaxBackoff, b.MaxBackoff), a.Group.compare(b.Group),
+		CompareBool(a.OmitsTimeout, b.OmitsTimeout))
 }
 
 // equal reports whether two briefs are equal. Either may be nil.

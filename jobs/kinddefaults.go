@@ -44,6 +44,14 @@ func (d KindDefaults) Apply(spec *TaskSpec) {
 	spec.MaxBackoff = cmp.Or(spec.MaxBackoff, d.MaxBackoff)
 }
 
+// RefreshTimeout gives a job that is about to be leased the default timeout, if its submit omitted one. The default may
+// have changed since then.
+func (d KindDefaults) RefreshTimeout(t *Task) {
+	if t.OmitsTimeout && !t.IsLocalOnly() {
+		t.Needs.Timeout = d.Timeout
+	}
+}
+
 // encode returns the defaults as arguments of a stored limit. Releases before 0.18.0 ignore them.
 func (d KindDefaults) encode() (args []Arg) {
 	if d.Retries != nil {

@@ -29,6 +29,9 @@ type RunState struct {
 	TimeLeft time.Duration `json:"time_left,omitempty"` // time left until an enforced timeout; 0 if there is none
 	Replaced bool          `json:"replaced,omitempty"`  // see Task.Replaced
 
+	// ProgressAge is the time since Task.ProgressAt, or 0 if that is zero.
+	ProgressAge time.Duration `json:"progress_age,omitempty"`
+
 	Unstarted   int      `json:"unstarted,omitempty"` // see Task.Unstarted
 	Started     Start    `json:"started,omitzero"`    // see Task.Started
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
@@ -115,13 +118,17 @@ func (t *Task) runState(now time.Time) RunState {
 	if !t.TimeoutAt.IsZero() {
 		r.TimeLeft = min(max(t.TimeoutAt.Sub(now), time.Nanosecond), MaxTimeout)
 	}
+	if t.Phase == Leased && !t.ProgressAt.IsZero() {
+		r.ProgressAge = max(now.Sub(t.ProgressAt), time.Nanosecond)
+	}
 	return r
 }
 
 // Brief returns the replicated part of a Task, a program job's local state. t.Action must be set.
 func (t *Task) Brief(now time.Time) *Brief {
 	return &Brief{Name: t.Name, Tags: t.Tags, Retries: t.Retries, Needs: t.Needs, Action: t.Action, Input: t.Input.Size,
-		RunAt: t.RunAt, MaxBackoff: t.MaxBackoff, Group: t.Group, Headers: t.Headers, Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now)}
+		RunAt: t.RunAt, MaxBackoff: t.MaxBackoff, Group: t.Group, Headers: t.Headers, Output: t.Output.Size, OutputType: t.OutputType, Run: t.runState(now),
+		OmitsTimeout: t.OmitsTimeout}
 }
 
 // Follow returns the task updated from a row that was received from the peer or merged.
@@ -129,7 +136,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 	b, j := row.Brief, &row.Job
 	t.Name, t.Tags, t.Retries, t.Needs, t.Action, t.Expired = b.Name, b.Tags, b.Retries, b.Needs, b.Action, j.Expired
 	t.RunAt, t.MaxBackoff = b.RunAt, b.MaxBackoff
-	t.Group = b.Group
+	t.Group, t.OmitsTimeout = b.Group, b.OmitsTimeout
 	t.Headers = nil
 	if j.needsHeaders() {
 		t.Headers = b.Headers
@@ -164,6 +171,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 			t.Period = 0
 		}
 		t.Snoozed, t.TimeoutAt = r.Snoozed, t.replicatedTimeout(r, now)
+		t.ProgressAt = t.replicatedProgressAt(r, now)
 		t.Replaced = r.Replaced
 		t.Unstarted = max(t.Unstarted, r.Unstarted) // a peer of 0.5.0 or older sends none
 		t.Attempt, t.Returned, t.Revision, t.By = r.Attempt, r.Returned, r.Revision, r.By
@@ -207,6 +215,18 @@ func (t Task) replicatedTimeout(r *RunState, now time.Time) time.Time {
 		return t.TimeoutAt
 	case r.TimeLeft > 0:
 		return now.Add(r.TimeLeft)
+	}
+	return time.Time{}
+}
+
+// replicatedProgressAt returns ProgressAt for the replicated state r. A state without an age leaves the time unknown,
+// unless this node has seen the same progress.
+func (t Task) replicatedProgressAt(r *RunState, now time.Time) time.Time {
+	switch {
+	case r.ProgressAge > 0:
+		return now.Add(-r.ProgressAge)
+	case r.Phase == Leased && r.Attempt == t.Attempt && r.Done == t.Done:
+		return t.ProgressAt
 	}
 	return time.Time{}
 }

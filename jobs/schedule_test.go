@@ -114,3 +114,35 @@ func TestFollow_keepsUnstartedThatAnOldPeerDrops(t *testing.T) {
 		t.Errorf("lease %d is attempt %d here and %d at the peer, want 1", local.Attempt, local.RunAttempt(), peer.RunAttempt())
 	}
 }
+
+func TestFollow_keepsTheTimeOfProgress(t *testing.T) {
+	start := time.Unix(1e9, 0)
+	peerClock := start.Add(time.Hour)
+	task := jobs.Task{}.Lease("w", start, time.Hour).ReportProgress(0.5, start.Add(time.Second))
+	task = task.ReportProgress(0.5, start.Add(5*time.Second))
+
+	row := jobs.Row{Brief: task.Brief(start.Add(10 * time.Second))}
+	atPeer := jobs.Task{}.Follow(&row, peerClock)
+	if got := peerClock.Sub(atPeer.ProgressAt); got != 9*time.Second {
+		t.Errorf("the progress is %v old at the peer, want 9s", got)
+	}
+
+	// 0.18.0 sends no age.
+	row.Brief.Run.ProgressAge = 0
+	row.Brief.Run.Revision++
+	if got := atPeer.Follow(&row, peerClock).ProgressAt; !got.Equal(atPeer.ProgressAt) {
+		t.Errorf("the same progress without an age dates from %v, want %v", got, atPeer.ProgressAt)
+	}
+	row.Brief.Run.Done = 0.6
+	atPeer = atPeer.Follow(&row, peerClock)
+	if !atPeer.ProgressAt.IsZero() {
+		t.Errorf("new progress without an age dates from %v, want an unknown time", atPeer.ProgressAt)
+	}
+
+	if got := atPeer.ReportProgress(0.6, peerClock).ProgressAt; !got.Equal(peerClock) {
+		t.Errorf("after a report at this node, the progress dates from %v, want %v", got, peerClock)
+	}
+	if got := task.Lease("w", start, time.Hour).ProgressAt; !got.IsZero() {
+		t.Errorf("the next attempt has progress from %v", got)
+	}
+}

@@ -292,6 +292,12 @@ type Task struct {
 	ReadyAt    time.Time     `json:"ready_at,omitzero"`     // when the latest delay or hold ended at this node
 	TimeoutAt  time.Time     `json:"timeout_at,omitzero"`   // when the node fails the current attempt; zero means never
 
+	// OmitsTimeout means that Needs.Timeout is the kind's default, which each lease looks up again. A job that 0.18.0 or an
+	// earlier release has stored lacks it, and so keeps its timeout.
+	OmitsTimeout bool `json:"omits_timeout,omitempty"`
+	// ProgressAt is when Done last changed in the current attempt. It is zero if Done has not, or if the time is unknown.
+	ProgressAt time.Time `json:"progress_at,omitzero"`
+
 	Group    Group `json:"group,omitzero"`
 	Replaced bool  `json:"replaced,omitempty"` // cancelled in favor of a later unique job
 
@@ -402,6 +408,16 @@ func (t Task) Lease(worker string, now time.Time, ttl time.Duration) Task {
 	t.Attempt++
 	t.Returned, t.Period = false, ttl
 	t.Snoozed, t.TimeoutAt = false, time.Time{}
+	t.ProgressAt = time.Time{}
+	return t
+}
+
+// ReportProgress records the progress of the current attempt, from 0 to 1.
+func (t Task) ReportProgress(done float64, now time.Time) Task {
+	lacksTime := done > 0 && t.ProgressAt.IsZero()
+	if done != t.Done || lacksTime {
+		t.Done, t.ProgressAt = done, now
+	}
 	return t
 }
 
@@ -479,6 +495,7 @@ func (t Task) end(now time.Time, why string, lost bool) Task {
 	try := Try{Worker: t.Worker, At: t.Since, Secs: max(now.Sub(t.Since).Seconds(), 0), Error: shortenError(why), Lost: lost}
 	t.Tries = append(slices.Clip(t.Tries[max(0, len(t.Tries)+1-MaxTries):]), try)
 	t.Worker, t.Since, t.Due, t.Period, t.Done = "", time.Time{}, time.Time{}, 0, 0
+	t.ProgressAt = time.Time{}
 	return t
 }
 

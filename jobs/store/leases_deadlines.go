@@ -214,6 +214,9 @@ func (s *Leases) AlignLeases(ctx context.Context) (time.Duration, error) {
 			if !t.TimeoutAt.IsZero() {
 				t.TimeoutAt = t.TimeoutAt.Add(jump)
 			}
+			if !t.ProgressAt.IsZero() {
+				t.ProgressAt = t.ProgressAt.Add(jump)
+			}
 			if t.By == s.opt.Node && !t.Since.IsZero() {
 				t.Since = t.Since.Add(jump)
 			}

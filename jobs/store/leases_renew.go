@@ -83,7 +83,7 @@ func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl t
 	l.task.Task = l.task.Renew(now, ttl)
 	l.task.Worker = cmp.Or(l.task.Worker, worker) // Worker is empty if the peer granted the lease
 	if done >= 0 {
-		l.task.Done = min(done, 1)
+		l.task.Task = l.task.ReportProgress(min(done, 1), now)
 	}
 
 	lease := jobs.TaskLease{Job: l.job, Task: l.task.Task, Ticket: ticket}

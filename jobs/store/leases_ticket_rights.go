@@ -66,7 +66,12 @@ func (s *Leases) resolveTicket(text string, getRow func(jobs.ID) (row, bool, err
 	if err := s.checkVoid(&t, &r.job, &task.Task); err != nil {
 		return leasedJob{}, err
 	}
-	return leasedJob{row: r, task: task, ticket: t, late: s.checkLate(&t, &r.job, &task.Task)}, nil
+
+	late := s.checkLate(&t, &r.job, &task.Task)
+	if late == nil && t.attempt > task.Attempt { // the peer has granted the lease, and its timeout has not arrived
+		s.tasks.registry.refreshTimeout(&task)
+	}
+	return leasedJob{row: r, task: task, ticket: t, late: late}, nil
 }
 
 // checkVoid returns an error if a ticket has no right to job j, whose task is task.

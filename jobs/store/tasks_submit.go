@@ -343,7 +343,7 @@ func newTask(spec *jobs.TaskSpec) jobs.Task {
 	if spec.Input != nil {
 		input = spec.Input.Content()
 	}
-	return jobs.Task{Name: spec.Name, Tags: spec.Tags, Retries: spec.Retries, Needs: spec.Needs, Input: input, Headers: spec.Headers}
+	return jobs.Task{Name: spec.Name, Tags: spec.Tags, Retries: spec.Retries, Needs: spec.Needs, OmitsTimeout: spec.OmitsTimeout, Input: input, Headers: spec.Headers}
 }
 
 // fileSums returns the value of the column tasks.files, nil if no attached file has any bytes.
@@ -369,16 +369,17 @@ func (w *intakeWriter) updateNeeds(spec *jobs.TaskSpec, r row) error {
 		return err
 	}
 
-	needs := spec.Needs
-	if spec.OmitsTimeout && !spec.Tags.IsOfRunner() { // the kind's default may have changed; a run's flags replace the old ones
-		needs.Timeout = t.Needs.Timeout
+	needs, omitsTimeout := spec.Needs, spec.OmitsTimeout
+	if omitsTimeout && !spec.Tags.IsOfRunner() { // a run's flags replace the old ones
+		needs.Timeout, omitsTimeout = t.Needs.Timeout, t.OmitsTimeout
 	}
+	isUnchanged := t.Needs == needs && t.OmitsTimeout == omitsTimeout
 	blocksGroup := t.Group.Key != "" && needs.Arch == jobs.NoArch // no worker could lease the job
-	if t.Needs == needs || blocksGroup {
+	if isUnchanged || blocksGroup {
 		return nil
 	}
 
-	t.Needs = needs
+	t.Needs, t.OmitsTimeout = needs, omitsTimeout
 	return w.tasks.saveAndReplicate(&t)
 }
 
@@ -396,6 +397,6 @@ func (w *leaseWriter) leaseTo(spec *jobs.TaskSpec, r row) (ticket string, err er
 	if isHeldByOther || t.Phase == jobs.Scheduled || t.Group.Key != "" {
 		return "", nil
 	}
-	t.Task = t.Task.Lease(spec.Worker, w.clock.now(), spec.TTL)
+	w.lease(&t, spec.Worker, spec.TTL)
 	return w.issueTicket(&r.job, &t.Task), w.tasks.saveAndReplicate(&t)
 }

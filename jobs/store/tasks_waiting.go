@@ -164,12 +164,28 @@ func (s *TaskTable) EachLease(ctx context.Context, f func(kind, owner string, t 
 type RunningAttempt struct {
 	Kind, Owner, Run, Worker string
 	Since                    time.Time
-	Done                     float64 // reported progress, 0 to 1
+	Done                     float64   // reported progress, 0 to 1
+	ProgressAt               time.Time // see jobs.Task.ProgressAt
+	// LacksTimeout means that the job has no timeout, and is not local to a run, which no default would reach.
+	LacksTimeout bool
 }
 
-// IsOverdue reports whether the attempt has run far longer than the mean duration without reporting progress.
+// IsOverdue reports whether the attempt's progress has not changed for far longer than the mean duration. Progress without
+// a known time is not overdue.
 func (a RunningAttempt) IsOverdue(now time.Time, meanSeconds float64) bool {
-	return a.Done == 0 && jobs.IsOverdue(now.Sub(a.Since), meanSeconds)
+	if a.ProgressAt.IsZero() {
+		return a.Done == 0 && jobs.IsOverdue(now.Sub(a.Since), meanSeconds)
+	}
+	return jobs.IsOverdue(now.Sub(a.ProgressAt), meanSeconds)
+}
+
+// hangTime is how long an attempt must be overdue to count as hung. At five minutes, healthy kinds whose durations vary
+// widely would raise many false alarms.
+const hangTime = time.Hour
+
+// IsHung reports whether the attempt has been overdue for hangTime, and no timeout will end it.
+func (a RunningAttempt) IsHung(now time.Time, meanSeconds float64) bool {
+	return a.LacksTimeout && a.IsOverdue(now.Add(-hangTime), meanSeconds)
 }
 
 // ProjectedSeconds extrapolates the remaining time from the reported progress. It returns 0 without
@@ -183,7 +199,8 @@ func (a RunningAttempt) ProjectedSeconds(now time.Time, meanSeconds float64) flo
 }
 
 const runningAttemptsSQL = `
-SELECT j.id, t.kind, y.owner, y.run, coalesce(t.info ->> 'worker', ''), coalesce(t.info ->> 'since', ''), coalesce(t.info ->> 'done', 0)
+SELECT j.id, t.kind, y.owner, y.run, coalesce(t.info ->> 'worker', ''), coalesce(t.info ->> 'since', ''), coalesce(t.info ->> 'done', 0),
+  coalesce(t.info ->> 'progress_at', ''), t.info ->> '$.needs.timeout' IS NULL AND t.info ->> '$.needs.arch' IS NOT '` + jobs.NoArch + `'
 FROM tasks AS t INDEXED BY tasks_due CROSS JOIN tallies AS y ON y.id = t.tally CROSS JOIN jobs AS j ON j.n = t.n
 WHERE ` + inLeasedPhase
 
@@ -194,10 +211,14 @@ func (s *Browser) RunningAttempts(ctx context.Context) ([]RunningAttempt, error)
 	err := sqlrows.Each(ctx, s.query, runningAttemptsSQL, func(r scanner) error {
 		var a RunningAttempt
 		var id []byte
-		var leasedAt string
-		if err := r.Scan(&id, &a.Kind, &a.Owner, &a.Run, &a.Worker, &leasedAt, &a.Done); err != nil {
+		var leasedAt, progressAt string
+		if err := r.Scan(&id, &a.Kind, &a.Owner, &a.Run, &a.Worker, &leasedAt, &a.Done, &progressAt, &a.LacksTimeout); err != nil {
 			return err
 		}
+		if progressAt != "" {
+			a.ProgressAt, _ = time.Parse(time.RFC3339Nano, progressAt)
+		}
+
 		t := jobs.Task{Tags: jobs.Tags{Run: a.Run}, Worker: a.Worker}
 		t.Since, _ = time.Parse(time.RFC3339Nano, leasedAt) // zero if missing
 		if since, isStarted := invocations.Started(jobs.ID(id), a.Owner, &t); isStarted {

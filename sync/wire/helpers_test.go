@@ -87,7 +87,11 @@ func wireRows() map[string]jobs.Row {
 	traced, carrier := open, *work.Brief
 	carrier.Headers = map[string]string{"traceparent": "00-7f3a-01"}
 	traced.Brief = &carrier
+	defaulted, omitter := open, *work.Brief
+	omitter.OmitsTimeout = true
+	defaulted.Brief = &omitter
 	return map[string]jobs.Row{
+		"row_kind_omitted": defaulted,
 		"row_kind_headers": traced,
 		"row_kind_grouped": grouped,
 		"row_kind_delayed": delayed,

@@ -49,11 +49,12 @@ const (
 	maxRunAt      = 1 << 57 // in the year 6536; JSON has no years beyond 9999
 )
 
-// tagsField is the value of rowTags. The headers have no key of their own, because an earlier release would store
+// tagsField is the value of rowTags. The other fields have no keys of their own, because an earlier release would store
 // an unknown key until the job is deleted, whereas it ignores an unknown member.
 type tagsField struct {
 	jobs.Tags
-	Headers map[string]string `json:"headers,omitempty"`
+	Headers      map[string]string `json:"headers,omitempty"`
+	OmitsTimeout bool              `json:"omits_timeout,omitempty"`
 }
 
 func appendProgramFields(b []byte, r *jobs.Row) []byte {
@@ -92,8 +93,8 @@ func appendProgramFields(b []byte, r *jobs.Row) []byte {
 	}
 	b = appendBytes(b, rowInlineBlobs, inline)
 
-	if w.Tags != (jobs.Tags{}) || len(w.Headers) > 0 {
-		b = appendBytes(b, rowTags, EncodeBody(tagsField{w.Tags, w.Headers}))
+	if w.Tags != (jobs.Tags{}) || len(w.Headers) > 0 || w.OmitsTimeout {
+		b = appendBytes(b, rowTags, EncodeBody(tagsField{w.Tags, w.Headers, w.OmitsTimeout}))
 	}
 	if !w.RunAt.IsZero() {
 		b = appendUint(b, rowRunAt, uint64(w.RunAt.UnixMicro()))
@@ -107,12 +108,18 @@ func appendProgramFields(b []byte, r *jobs.Row) []byte {
 	return b
 }
 
-func readTags(val []byte) (jobs.Tags, map[string]string, error) {
+// readTags decodes a tagsField into b.
+func readTags(b *jobs.Brief, val []byte) error {
 	var f tagsField
-	if err := json.Unmarshal(val, &f); err != nil || len(f.Headers) == 0 {
-		return f.Tags, nil, err
+	if err := json.Unmarshal(val, &f); err != nil {
+		return err
 	}
-	return f.Tags, f.Headers, jobs.CheckHeaders("row", f.Headers)
+
+	b.Tags, b.Headers, b.OmitsTimeout = f.Tags, nil, f.OmitsTimeout
+	if len(f.Headers) > 0 {
+		b.Headers = f.Headers
+	}
+	return jobs.CheckHeaders("row", b.Headers)
 }
 
 func readGroup(val []byte) (jobs.Group, error) {
@@ -192,7 +199,7 @@ func readProgramField(r *jobs.Row, key uint64, val []byte) (err error) {
 		}
 		b.Stderr = append([]byte(nil), val...)
 	case rowTags:
-		b.Tags, b.Headers, err = readTags(val)
+		err = readTags(b, val)
 	case rowRunAt:
 		var us int64
 		us, err = readNumber[int64](val, maxRunAt)

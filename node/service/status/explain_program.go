@@ -86,7 +86,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		if t.Done > 0 {
 			addReason(e, "The worker reports %.0f %% done.", 100*t.Done)
 		}
-		attempt := store.RunningAttempt{Since: t.Since, Done: t.Done}
+		attempt := store.RunningAttempt{Since: t.Since, Done: t.Done, ProgressAt: t.ProgressAt}
 		if attempt.IsOverdue(now, kind.RunSeconds) {
 			addReason(e, "The job is overdue: each %s job usually takes about %s.", v.Kind, formatEstimate(kind.RunSeconds))
 		} else if kind.RunSeconds > 0 {

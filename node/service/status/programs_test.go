@@ -145,18 +145,35 @@ func TestStatus_hungJobIsOverdue(t *testing.T) {
 	f.expect(id, "The job is overdue")
 }
 
-func TestStatus_jobWithProgressIsNotOverdue(t *testing.T) {
+func TestStatus_jobIsOverdueOnlyWhileItsProgressIsUnchanged(t *testing.T) {
 	f := newFixture(t)
 	f.order(jobs.TaskSpec{})
 	f.finish(f.lease("w"), "")
 	id := f.order(jobs.TaskSpec{})
-	jobstest.Must(f.tasks.Dispatcher.Renew(t.Context(), f.lease("w").Ticket, time.Hour, 0.5))
-	f.now = f.now.Add(20 * time.Second)
+	ticket := f.lease("w").Ticket
+	reportAfter := func(d time.Duration, done float64) {
+		f.now = f.now.Add(d)
+		jobstest.Must(f.tasks.Dispatcher.Renew(t.Context(), ticket, time.Hour, done))
+	}
+
+	reportAfter(10*time.Second, 0.5)
+	reportAfter(10*time.Second, 0.5)
 	if k := f.status().Kinds[0]; k.Overdue != 0 || k.LeftSecs != 20 {
 		t.Errorf("kind = %+v, want no overdue job and 20 s left", k)
 	}
 	f.expect(id, "50 % done")
 	f.expect(id, "Each gzip job takes")
+
+	reportAfter(4*time.Second, 0.5) // unchanged for over twice 4 s, plus 5 s
+	if k := f.status().Kinds[0]; k.Overdue != 1 {
+		t.Errorf("kind = %+v, want an overdue job", k)
+	}
+	f.expect(id, "The job is overdue")
+
+	reportAfter(time.Second, 0.6)
+	if k := f.status().Kinds[0]; k.Overdue != 0 {
+		t.Errorf("kind = %+v, want no overdue job after new progress", k)
+	}
 }
 
 func TestStatus_delayedJobsAreNotDue(t *testing.T) {

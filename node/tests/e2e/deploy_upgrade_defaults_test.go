@@ -120,3 +120,37 @@ func TestUpgrade_lastReleaseKeepsWhatItsPeerSparesFromEarlyDeletion(t *testing.T
 	}
 	p.equal()
 }
+
+func TestUpgrade_changedDefaultTimeoutBesideTheLastRelease(t *testing.T) {
+	p := besideLastRelease(t)
+	setDefault := func(seconds int) {
+		p.a.Must(http.StatusOK, "PUT", "/v1/kinds/k/limit", strings.NewReader(fmt.Sprintf(`{"default_timeout":%d}`, seconds)), "Content-Type", "application/json")
+		p.equal()
+	}
+
+	for _, c := range []struct {
+		name              string
+		submitAt, leaseAt *pairNode
+		wantTimeout       float64
+	}{
+		{"this release alone", p.a, p.a, 900},
+		{"leased by the last release", p.a, p.b, 600},
+		{"stored by the last release", p.b, p.a, 600},
+	} {
+		setDefault(600)
+		c.submitAt.Submit("k", c.name)
+		setDefault(900)
+
+		lease, _ := c.leaseAt.Take("k", "")
+		p.equal()
+		for _, n := range p.nodes() {
+			var leased api.LeasedJob
+			harness.Decode(t, n.Must(http.StatusOK, "GET", lease, nil), &leased)
+			if got := leased.Needs.Timeout; got != c.wantTimeout {
+				t.Errorf("%s: node %s shows a timeout of %v s, want %v", c.name, n.label, got, c.wantTimeout)
+			}
+		}
+		c.leaseAt.other().Must(http.StatusOK, "PUT", lease, strings.NewReader("done"))
+		p.equal()
+	}
+}

@@ -102,8 +102,8 @@ func TestDefaults_ofTheGoClientsJobs(t *testing.T) {
 		first := submitToK(t, c, client.Task{Key: "once"})
 		jobstest.Must(c.SetLimit(ctx, "k", api.KindLimit{DefaultRetries: new(9), DefaultTimeout: 60}))
 		again := submitToK(t, c, client.Task{Key: "once"})
-		if got := nextOptions(t, c, "k"); again != first || got != "7 30s" {
-			t.Errorf("a repeated key: got job %s with %s, want %s unchanged", again, got, first)
+		if got := nextOptions(t, c, "k"); again != first || got != "7 1m0s" {
+			t.Errorf("a repeated key: got job %s with %s, want %s with its first retries", again, got, first)
 		}
 	})
 }
