@@ -140,6 +140,12 @@ groups:
         annotations:
           summary: "{{ $value }} program jobs are due, and no present worker may lease them."
           runbook: web/docs/alerts.md#workmanagerkindunserved
+      - alert: WorkmanagerJobsHang
+        expr: max by (job, cluster) (workmanager_hung_jobs) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} jobs without a timeout have been overdue for an hour."
+          runbook: web/docs/alerts.md#workmanagerjobshang
       # Changes that are not resets are rises. Purges and retries lower these gauges, and would hide a failure from delta.
       - alert: WorkmanagerJobsFail
         expr: changes(workmanager_jobs{state="failed"}[15m]) > resets(workmanager_jobs{state="failed"}[15m]) or changes(workmanager_all_kinds_jobs{state="failed"}[15m]) > resets(workmanager_all_kinds_jobs{state="failed"}[15m])

@@ -445,6 +445,10 @@ type Status struct {
 	FailingSchedules []FailingSchedule `json:"failing_schedules,omitempty"`
 	// FailingKinds lists up to five kinds whose latest jobs have all failed.
 	FailingKinds []FailingKind `json:"failing_kinds,omitempty"`
+	// HungJobs counts the running program jobs that have no timeout, and have been overdue for an hour. HungKinds has up to
+	// five of their kinds, if the caller sees Kinds.
+	HungJobs  int64    `json:"hung_jobs,omitempty"`
+	HungKinds []string `json:"hung_kinds,omitempty"`
 	// NoHashWorkerSince is when this node first saw open hash jobs without a worker. It is nil if there is a worker
 	// or no such job, and before 0.12.0.
 	NoHashWorkerSince *time.Time `json:"no_hash_worker_since,omitempty"`

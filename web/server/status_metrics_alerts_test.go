@@ -92,6 +92,7 @@ func TestAlerts(t *testing.T) {
 // healthy is a pair that is well, as series of promtool: each holds for eight hours.
 var healthy = map[string]string{
 	`workmanager_store_space_warning{job="workmanager",instance="a"}`:                                     "0x480",
+	`workmanager_hung_jobs{job="workmanager",instance="a"}`:                                               "0x480",
 	`workmanager_unserved_jobs{job="workmanager",instance="a"}`:                                           "0x480",
 	`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="leased"}`:                           "0x480",
 	`up{job="workmanager",instance="a"}`:                                                                  "1x480",
@@ -156,6 +157,7 @@ var ills = map[string]map[string]string{
 	"WorkmanagerCommitsSlow":         {`workmanager_store_commit_duration_seconds_bucket{job="workmanager",instance="a",le="0.01"}`: "0+50x480"},
 	"WorkmanagerQueueOld":            {`workmanager_oldest_queued_age_seconds{job="workmanager",instance="a"}`: "3601x480"},
 	"WorkmanagerJobsFail":            {`workmanager_jobs{job="workmanager",instance="a",state="failed"}`: "3x470 4x10"},
+	"WorkmanagerJobsHang":            {`workmanager_hung_jobs{job="workmanager",instance="a"}`: "2x480"},
 	"WorkmanagerKindUnserved":        {`workmanager_unserved_jobs{job="workmanager",instance="a"}`: "4x480"},
 	"WorkmanagerScheduleFailing":     {`workmanager_schedule_failing{job="workmanager",instance="a",owner="web",schedule="nightly"}`: "1x480"},
 	"WorkmanagerLeasesLost":          {`workmanager_leases_lost_total{job="workmanager",instance="a"}`: "0+2x480"},

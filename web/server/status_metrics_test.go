@@ -29,6 +29,7 @@ func TestMetrics(t *testing.T) {
 	}
 	st.Kinds = []api.KindStatus{{Kind: "mp3", Queued: 131, Leased: 132, Completed: 133, Failed: 134, Cancelled: 135, Workers: 136}}
 	st.AllKinds = api.KindTotals{Jobs: api.Totals{Queued: 151, Leased: 152, Completed: 153, Failed: 154, Cancelled: 155}, Unserved: 156, Delayed: 157}
+	st.HungJobs = 158
 	st.SinceStart.ProgramLeasesLost = 158
 	st.Content = &api.ContentStatus{Bytes: 137, MaxBytes: 138, Damaged: 151, LostJobs: 152}
 	st.FailingSchedules = []api.FailingSchedule{{}, {Owner: "web", Name: "nightly"}, {}}
@@ -61,6 +62,7 @@ func TestMetrics(t *testing.T) {
 		`workmanager_all_kinds_jobs{state="cancelled"} 155`,
 		`workmanager_delayed_jobs 157`,
 		`workmanager_unserved_jobs 156`,
+		`workmanager_hung_jobs 158`,
 		`workmanager_kind_workers{kind="mp3"} 136`,
 		`workmanager_schedule_failing{owner="",schedule=""} 2`,
 		`workmanager_schedule_failing{owner="web",schedule="nightly"} 1`,

@@ -59,7 +59,7 @@ func (s *statusServer) visibleStatus(v viewer, st api.Status) api.Status {
 // to the metrics too.
 func (v viewer) hideOthersWork(st api.Status) api.Status {
 	if v.visibleOwner != "" && !v.isMonitor {
-		st.Kinds = nil
+		st.Kinds, st.HungKinds = nil, nil
 		st.Pauses = slices.DeleteFunc(slices.Clone(st.Pauses), func(p api.Pause) bool { return p.Kind != "" && p.Kind != jobs.ChainKind })
 	}
 	if v.visibleOwner != "" {

@@ -17,4 +17,5 @@
 //	explain_group.go  why a job is held; blobs.go names a missing blob
 //	cron.go           the schedule of a job, and the schedules that are failing
 //	failing.go        the kinds whose latest jobs have all failed
+//	hung.go           the jobs that are long overdue, and that no timeout will end
 package status

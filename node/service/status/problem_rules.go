@@ -41,6 +41,7 @@ var Rules = map[string]Rule{
 
 	// The fault is the application's, so doctor, on which setup and upgrades depend, does not report it.
 	"kind_failing": {Severity: Warning, InStatus: true, OnDashboard: true, OfQueue: true},
+	"hung":         {Severity: Warning, InStatus: true, OnDashboard: true, OfQueue: true},
 
 	// The jobs run, but at a higher price.
 	"spot_denied": {Severity: Notice, Topic: "fleet", InStatus: true, OnDashboard: true, OfQueue: true},

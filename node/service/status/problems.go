@@ -69,6 +69,7 @@ func Problems(s *api.Status, limits Thresholds) []*Problem {
 	l.checkCertificates(s)
 	l.checkQueue(s, limits.MaxQueueAge)
 	l.checkFailingKinds(s)
+	l.checkHungJobs(s)
 	l.checkFleet(s)
 	return l
 }

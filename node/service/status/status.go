@@ -260,6 +260,9 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	if err := r.addKinds(ctx, &st, kinds); err != nil {
 		return api.Status{}, err
 	}
+	if err := r.addHungJobs(ctx, &st); err != nil {
+		return api.Status{}, err
+	}
 	// This must follow the calls of forecast, which expect OldestQueuedAt to cover only hash jobs.
 	if err := r.addOldestTask(ctx, &st); err != nil {
 		return api.Status{}, err

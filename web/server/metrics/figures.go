@@ -103,6 +103,8 @@ var statusMetrics = []statusMetric{
 		singleSample(func(s *api.Status) int64 { return s.AllKinds.Delayed })},
 	{"workmanager_unserved_jobs", "Due program jobs that no present worker may lease, unless their kind is paused.", prometheus.GaugeValue, nil,
 		singleSample(func(s *api.Status) int64 { return s.AllKinds.Unserved })},
+	{"workmanager_hung_jobs", "Running program jobs that have no timeout, and have been overdue for an hour.", prometheus.GaugeValue, nil,
+		singleSample(func(s *api.Status) int64 { return s.HungJobs })},
 	{"workmanager_kind_workers", "Workers that requested this kind in the last minute and may lease its waiting jobs.", prometheus.GaugeValue, []string{"kind"},
 		func(s *api.Status, set func(float64, ...string)) {
 			for _, k := range topKinds(s.Kinds) {

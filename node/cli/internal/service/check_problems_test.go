@@ -44,6 +44,7 @@ var alertOf = map[string]string{
 	"stranded":         "WorkmanagerLaunchesRefused WorkmanagerKindUnserved WorkmanagerStalled",
 	"spot_denied":      "none: the jobs run, and the budget bounds their cost",
 	"kind_failing":     "WorkmanagerJobsFail",
+	"hung":             "WorkmanagerJobsHang",
 	"unserved":         "WorkmanagerKindUnserved",
 	"queue_old":        "WorkmanagerQueueOld",
 	"set_aside":        "none: other workers take the jobs",
@@ -120,6 +121,7 @@ func TestProblems_verdictOfEachInterface(t *testing.T) {
 		{"old job", `"oldest_queued_at":"2000-01-01T10:00:00Z"`, "queue_old", "WARNING", same},
 		{"failing kind", `"failing_kinds":[{"kind":"mail","error":"panic"}]`, "kind_failing", "OK", "WARNING status dashboard"},
 		{"failing kinds of others", `"failing_kinds":[{},{}]`, "kind_failing", "OK", "WARNING status dashboard"},
+		{"hung jobs", `"hung_jobs":2,"hung_kinds":["mail"]`, "hung", "OK", "WARNING status dashboard"},
 		{"set aside", `"all_kinds":{"set_aside":1,"set_aside_names":["web-3"]}`, "set_aside", "WARNING status dashboard", same},
 		{"no sandbox", `"unconfined":[{"cause":"other","workers":1}]`, "unconfined", "WARNING warn:sandbox", same},
 	} {
