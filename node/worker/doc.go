@@ -13,6 +13,7 @@
 //	oom_group.go      halves the slots after the worker itself was killed with its jobs
 //	lease.go          Drive; workerlease.go batches renewals and reports
 //	job.go            runs one job: its command, environment and exit code
+//	canary.go         detects a stop signal that has reached the programs too
 //	snooze.go         the time for which a program snoozes its job
 //	livelog.go        uploads the log of a watched job
 //	workspace.go      the worker's directory, and the errors that are the machine's fault
