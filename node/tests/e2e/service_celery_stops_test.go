@@ -14,7 +14,8 @@ func TestCelery_stoppedWorkerFollowsAcksLate(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_stops.Signals test_stops.EmbeddedWorker")
+	site := newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_BINARY="+harness.Binary)
+	site.unittest("test_stops.Signals test_stops.UnderHandlers test_stops.EmbeddedWorker")
 }
 
 func TestCelery_forkedProcessesSendOverTLS(t *testing.T) {

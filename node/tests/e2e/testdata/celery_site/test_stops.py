@@ -34,7 +34,7 @@ class RecordedRequest(Request):
 
     def on_accepted(self, pid: int, time_accepted: float) -> None:
         super().on_accepted(pid, time_accepted)
-        support.record("accept", self.id)
+        support.record("accept", self.id, worker=os.getpid())
 
 
 @app.task(bind=True, name="early", Request=RecordedRequest)
@@ -182,6 +182,34 @@ class Signals(Case):
         self.assert_succeeds(running, runs=1)
         with worker("limit", "-P", "solo"):
             self.assert_succeeds(waiting, runs=1)
+
+
+class UnderHandlers(Case):
+    def worker(self, queue: str) -> contextlib.AbstractContextManager[support.Worker]:
+        flags = "--handlers", "-j", "2", "--per-process", "2", "--shutdown-timeout", "1s"
+        prefix = os.environ["SITE_BINARY"], "worker", *flags, "--"
+        return support.worker("test_stops", "-Q", queue, "-c", "2", prefix=prefix)
+
+    def test_end_of_the_grace_follows_acks_late(self) -> None:
+        with self.worker("grace"):
+            stopped_early, stopped_late = start(early, "grace"), start(late, "grace")
+        allow(stopped_early, stopped_late)
+
+        with self.worker("grace"):
+            self.assert_fails_as_lost(stopped_early)
+            self.assert_succeeds(stopped_late, runs=2)
+
+    def test_crash_of_celery_follows_acks_late(self) -> None:
+        with self.worker("crash"):
+            killed_early, killed_late = start(early, "crash"), start(late, "crash")
+            support.wait_for(lambda: count(killed_late, "accept"))
+            (pid,) = (entry["worker"] for entry in support.records(killed_late) if entry["event"] == "accept")
+            os.kill(pid, signal.SIGKILL)
+
+            support.wait_for(lambda: count(killed_late, "run") == 2, 120)
+            allow(killed_late, killed_early)
+            self.assert_fails_as_lost(killed_early)
+            self.assert_succeeds(killed_late, runs=2)
 
 
 class EmbeddedWorker(Case):

@@ -12,7 +12,7 @@ from typing import Any
 
 import support
 import workmanager
-from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
+from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded, WorkerLostError
 from workmanager_celery import messages
 
 TIMEOUT = 3  # seconds
@@ -108,3 +108,8 @@ class UnderHandlers(unittest.TestCase):
             self.assertRegex(support.jobs_of(shorter.id)[0]["error"], r"\(1,?\)")
             self.assertEqual(outcome(softly), ("failed", 1, SoftTimeLimitExceeded, 1, True))
             self.assertEqual(outcome(neighbour), SUCCEEDED)
+
+    def test_timeout_kills_a_thread_pool_and_its_task_does_not_start_again(self) -> None:
+        queue = limited_queue()
+        with worker(queue, "-P", "threads", prefix=HANDLERS):
+            self.assertEqual(outcome(send(early, queue, 600)), ("failed", 2, WorkerLostError, 1, True))
