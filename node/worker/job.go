@@ -95,6 +95,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 	}
 
 	_, isRefused := errors.AsType[*ReportError](err)
+	isInterrupted := ctx.Err() != nil || errors.Is(err, exec.ErrRelease)
 	switch {
 	case err == nil && job.Lease.IsIgnored():
 		log(slog.LevelWarn, "output ignored", "reason", "the lease had ended")
@@ -109,14 +110,14 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		err = client.Final(jobs.OutputTooLarge(err))
 		log(slog.LevelWarn, "job failed", "err", err)
 		return workloop.Send(ctx, job.Lease.Renew, func() error { return job.Lease.Fail(ctx, err) })
-	case !isRefused && lease.isStartedOnce && (ctx.Err() != nil || errors.Is(err, exec.ErrRelease)):
+	case !isRefused && lease.isStartedOnce && isInterrupted:
 		log(slog.LevelWarn, "job failed", "err", errInterrupted, "cause", err)
 	case !isRefused && errors.Is(err, errNoSlot):
 	case !isRefused && errors.Is(err, handler.ErrBlocked):
 		log(slog.LevelWarn, "job released", "reason", handler.ErrBlocked)
 	case !isRefused && errors.Is(err, errSignalled):
 		log(slog.LevelWarn, "job released", "reason", errSignalled)
-	case isRefused || ctx.Err() != nil || errors.Is(err, exec.ErrRelease):
+	case isRefused || isInterrupted:
 		return err
 	case client.IsSnooze(err):
 		log(slog.LevelInfo, "job snoozed", "detail", err)

@@ -34,7 +34,7 @@ type Job struct {
 	// ReportStart is called for a start frame. It records the start at the nodes, and reports whether an earlier attempt
 	// has started the job. After an error the job is cancelled, with that error as the cause.
 	ReportStart func(context.Context) (isAlreadyStarted bool, err error)
-	// IsStartConfirmed is set by Pool.Run if a process was told that it is the first to start the job.
+	// IsStartConfirmed is set by Pool.Run if a process has received a started frame without AlreadyStarted.
 	IsStartConfirmed bool
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // secondSignal returns a context that ends at the second stop signal, which would otherwise kill the process. A third
-// one does. The stop signals are SIGINT, SIGTERM, and those of others that are not ignored. The caller calls stop.
+// one does. SIGINT and SIGTERM count, and each signal in others unless it is ignored. The caller calls stop.
 func secondSignal(others ...os.Signal) (_ context.Context, stop func()) {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
