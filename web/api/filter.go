@@ -3,7 +3,7 @@ package api
 import "slices"
 
 // JobFilter holds the filter parameters of GET /v1/jobs and of a bulk action. An empty field is not sent, so
-// with Label "", jobs of every label match. ActionRequest.Expect limits an action; a purge of all jobs requires it.
+// with Label "", jobs of every label match. ActionRequest.Expect limits an action; a cancel or purge of all jobs requires it.
 type JobFilter struct {
 	State     string   `json:"state,omitempty" validate:"omitempty,oneof=queued leased completed failed cancelled retrying snoozed scheduled held"`
 	Kind      string   `json:"kind,omitempty"`

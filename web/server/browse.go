@@ -170,20 +170,27 @@ func withKindRights(keeper auth.Keeper, h handler) handler {
 // actionBody is the body of POST /v1/jobs/actions.
 type actionBody api.ActionRequest
 
-// checkJSON implements jsonChecker. It rejects an empty time, and a member of the filter that is empty or null.
+// checkJSON implements jsonChecker. It rejects an empty time, and a state or a member of the filter that is empty or null.
 func (b *actionBody) checkJSON(text []byte) error {
 	if b.Do == api.DoReschedule {
 		if err := checkStartNotEmpty(text); err != nil {
 			return err
 		}
 	}
-	if b.Filter == nil {
-		return nil
-	}
 
-	var given struct{ Filter map[string]json.RawMessage }
+	var given struct {
+		State  json.RawMessage
+		Filter map[string]json.RawMessage
+	}
 	if err := json.Unmarshal(text, &given); err != nil {
 		return translateJSONError(err, b)
+	}
+
+	if b.Filter == nil {
+		if given.State != nil && b.State == "" {
+			return errEmptyFilter("body", "state")
+		}
+		return nil
 	}
 
 	var wrong problems
@@ -205,8 +212,9 @@ func (s *browseServer) bulkAction(ctx context.Context, body actionBody) (a api.A
 		return a, jobs.Invalid("body", "ids", "value_error.missing", "give either ids or a filter; the filter {} matches all jobs")
 	}
 	selectsAll := req.Filter != nil && len(req.Filter.Names()) == 0
-	if selectsAll && req.Do == api.DoPurge && req.Expect == nil && !req.DryRun {
-		return a, errMissing("body", "expect", "the filter is empty, so this would purge all jobs; to confirm, give their number, which dry_run returns")
+	isFinal := req.Do == api.DoCancel || req.Do == api.DoPurge
+	if selectsAll && isFinal && req.Expect == nil && !req.DryRun {
+		return a, errMissing("body", "expect", "the filter is empty, so this would "+req.Do+" all jobs; to confirm, give their number, which dry_run returns")
 	}
 
 	if req.Filter != nil && req.State != "" {
@@ -278,8 +286,23 @@ func (s *browseServer) getAction(ctx context.Context, req actionRequest) (api.Ac
 	return s.browser.Action(ctx, req.id)
 }
 
+// queueBody is the body of POST /v1/queue.
+type queueBody api.QueueOrder
+
+// checkJSON implements jsonChecker. It rejects a kind that is empty or null, which would select the whole queue.
+func (b *queueBody) checkJSON(text []byte) error {
+	var given struct{ Kind json.RawMessage }
+	if err := json.Unmarshal(text, &given); err != nil {
+		return translateJSONError(err, b)
+	}
+	if given.Kind != nil && b.Kind == "" {
+		return jobs.Invalid("body", "kind", "value_error.missing", "is empty; give a kind, or omit it for the whole queue")
+	}
+	return nil
+}
+
 // pauseQueue serves POST /v1/queue, which pauses or resumes the queue or one kind.
-func (s *browseServer) pauseQueue(ctx context.Context, req api.QueueOrder) (api.PauseList, error) {
+func (s *browseServer) pauseQueue(ctx context.Context, req queueBody) (api.PauseList, error) {
 	id, err := s.newID(ctx, "")
 	if err = cmp.Or(err, jobs.CheckKind("body", cmp.Or(req.Kind, jobs.ChainKind)), quarantine.CheckReason("body", req.Reason)); err != nil {
 		return api.PauseList{}, err

@@ -83,6 +83,48 @@ func TestAction_purgeOfAllJobsNeedsExpect(t *testing.T) {
 	}
 }
 
+func TestAction_cancelOfAllJobsNeedsExpect(t *testing.T) {
+	s := startBare(t, func(h http.Handler) http.Handler { return h })
+	s.submitted(t, "k", "")
+
+	s.actOn(`{"do":"cancel","filter":{}}`).refused(t, http.StatusUnprocessableEntity, jobs.CodeInvalid, "expect")
+
+	for _, step := range []struct{ body, want string }{
+		{`{"do":"retry","filter":{}}`, `"ended":true`},
+		{`{"do":"cancel","filter":{},"dry_run":true}`, `"would_change":1`},
+		{`{"do":"cancel","filter":{},"expect":1}`, `"jobs":1`},
+	} {
+		if a := s.actOn(step.body); a.status != http.StatusOK || !strings.Contains(a.body, step.want) {
+			t.Errorf("%s: %d %s, want %s", step.body, a.status, a.body, step.want)
+		}
+	}
+}
+
+func TestAction_refusesAnEmptyStateWithIDs(t *testing.T) {
+	s := startBare(t, func(h http.Handler) http.Handler { return h })
+	id := strings.TrimPrefix(s.submitted(t, "k", ""), "/v1/jobs/")
+
+	for _, state := range []string{`""`, "null"} {
+		body := fmt.Sprintf(`{"do":"cancel","ids":[%q],"state":%s}`, id, state)
+		s.actOn(body).refused(t, http.StatusUnprocessableEntity, jobs.CodeInvalid, "state")
+	}
+}
+
+func TestPause_refusesAnEmptyKind(t *testing.T) {
+	s := startBare(t, func(h http.Handler) http.Handler { return h })
+	order := func(body string) answer {
+		return s.do("POST", "/v1/queue", strings.NewReader(body), "Content-Type: application/json")
+	}
+
+	for _, body := range []string{`{"pause":true,"kind":""}`, `{"pause":true,"Kind":null}`, `{"pause":false,"kind":""}`} {
+		order(body).refused(t, http.StatusUnprocessableEntity, jobs.CodeInvalid, "kind")
+	}
+
+	if got := decodeAnswer[api.PauseList](t, order(`{"pause":true}`)).Pauses; len(got) != 1 || got[0].Kind != "" {
+		t.Errorf("without a kind: got %+v, want a pause of the whole queue", got)
+	}
+}
+
 func TestFilter_onlyNameIsCaseSensitive(t *testing.T) {
 	s := startNode(t)
 	for _, name := range []string{"aB3x", "Ab3X"} {

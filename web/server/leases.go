@@ -143,7 +143,7 @@ func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	var kinds []string
 	if r.Pattern != leaseAnyRoute {
 		kinds = p.pathKinds()
-	} else if kind, _ := p.get("kind"); kind != "" {
+	} else if kind, isGiven := p.get("kind"); isGiven {
 		q.Kind = kind
 		p.problems.add(jobs.CheckKind("query", q.Kind))
 	}

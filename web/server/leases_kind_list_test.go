@@ -19,6 +19,7 @@ func TestLeaseList_checksKindsAndToken(t *testing.T) {
 		{"alice", "/mail,?", http.StatusUnprocessableEntity},
 		{"alice", "/mail,a:b?", http.StatusUnprocessableEntity},
 		{"alice", "?kind=mail,sms&", http.StatusUnprocessableEntity},
+		{"alice", "?kind=&", http.StatusUnprocessableEntity},
 		{"alice", "/a" + strings.Repeat(",a", api.MaxLeaseKinds) + "?", http.StatusUnprocessableEntity},
 		{"alice", "/a" + strings.Repeat(",a", api.MaxLeaseKinds-1) + "?", http.StatusNoContent},
 		{"bob", "/mail,sms?", http.StatusNoContent},
