@@ -205,6 +205,7 @@ type Action struct {
 	Why     string `json:"why,omitempty"` // why the first skipped job was skipped
 	Ended   bool   `json:"ended"`
 	Error   string `json:"error,omitempty"` // the error that stopped the action early
+	Code    string `json:"code,omitempty"`  // the code of Error, as in Problem
 
 	Runs        int   `json:"runs,omitempty"`        // active runs stopped by the action
 	Unsubmitted int64 `json:"unsubmitted,omitempty"` // inputs that the stopped runs had not yet submitted

@@ -1,8 +1,8 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -134,16 +134,29 @@ const actionInterval = 250 * time.Millisecond
 
 // Act retries, cancels, purges or reschedules many jobs and waits until the action ends, calling progress
 // meanwhile unless nil. On error Act returns the last known state. The action continues on the node if ctx ends.
-// If the node stops, repeat the request to finish the action.
+//
+// If the node stops, Act repeats a purge whose only filter is a label, for up to 30 s without progress. While it waits to
+// do so, progress gets the reason in Error. Any other action fails; repeat the request to finish it.
 func (c *Client) Act(ctx context.Context, req api.ActionRequest, progress func(api.Action)) (api.Action, error) {
+	if progress == nil {
+		progress = func(api.Action) {}
+	}
+
+	a, err := c.runAction(ctx, req, progress)
+	if hasBegun := a.ID != ""; hasBegun && isLabelPurge(&req) {
+		return c.finishPurge(ctx, req, progress, a, err)
+	}
+	return a, err
+}
+
+// runAction starts an action, and waits until it ends.
+func (c *Client) runAction(ctx context.Context, req api.ActionRequest, progress func(api.Action)) (api.Action, error) {
 	a, err := postJSON[api.Action](ctx, c, "/v1/jobs/actions", req)
 	if req.Filter != nil {
 		err = confirmFilter(req.Filter, a.Filters, err)
 	}
 	for err == nil && !a.Ended {
-		if progress != nil {
-			progress(a)
-		}
+		progress(a)
 		if ctxtime.Sleep(ctx, actionInterval) != nil {
 			return a, context.Cause(ctx)
 		}
@@ -153,19 +166,9 @@ func (c *Client) Act(ctx context.Context, req api.ActionRequest, progress func(a
 		}
 	}
 	if err == nil && a.Error != "" {
-		err = errors.New(a.Error)
+		err = jobs.Errorf(cmp.Or(jobs.Code(a.Code), jobs.CodeInternal), "%s", a.Error)
 	}
 	return a, err
-}
-
-// PurgeLabel cancels and erases the jobs that have a label, and returns their number. A running handler may submit more
-// meanwhile, so repeat the call until it returns 0. It refuses an empty label, which in a filter would match every job.
-func (c *Client) PurgeLabel(ctx context.Context, label string) (int64, error) {
-	if label == "" {
-		return 0, jobs.Invalid("body", "label", "value_error.missing", "is empty; give the label of the jobs to purge")
-	}
-	a, err := c.Act(ctx, api.ActionRequest{Do: api.DoPurge, Filter: &api.JobFilter{Label: label}}, nil)
-	return a.Changed, err
 }
 
 // Pause stops the leasing of jobs of the given kind, or of all jobs if kind is empty, and returns the

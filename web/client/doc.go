@@ -76,6 +76,7 @@ package client
 //	results.go    the results of hash jobs
 //	endedfeed.go  the feed of ended program jobs
 //	browse.go     searches, bulk actions and pauses
+//	purge.go      the purge of a label, which outlasts a restart
 //	logs.go       live logs
 //	limit.go      each kind's concurrency, rate and defaults
 //	programs.go   registered programs

@@ -125,7 +125,7 @@ func (b *Browser) Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID,
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if a.Ended = true; err != nil {
-			a.Error = err.Error()
+			a.Error, a.Code = err.Error(), string(jobs.CodeOf(err))
 		} else if rest := a.Jobs - a.Changed - a.Skipped; rest > 0 {
 			a.Skipped, a.Why = a.Skipped+rest, cmp.Or(a.Why, "already purged, no longer matching the filter, or submitted after the action began")
 		}

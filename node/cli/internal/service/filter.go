@@ -124,7 +124,13 @@ func applyAction(c *cli.Context, ui *term.Terminal, private PrivateNode, req api
 		}
 	}
 
+	wasInterrupted := false
 	a, err := cl.Act(c.Context, req, func(a api.Action) {
+		if a.Error != "" && !wasInterrupted {
+			ui.Say("the purge was interrupted; repeating it once a node is available")
+		}
+		wasInterrupted = a.Error != ""
+
 		if time.Since(lastProgress) >= actionProgressInterval {
 			lastProgress = time.Now()
 			ui.Say("%s of %s %s", jobs.Commas(a.Changed), jobs.Plural(a.Jobs, "job"), verb)

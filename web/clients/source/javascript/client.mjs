@@ -5,7 +5,7 @@ import process from "node:process";
 import { newSubmission, Submitter } from "./batching.mjs";
 import { bulkCalls, BulkSubmit } from "./bulk.mjs";
 import { isDue, jobPath, newKey, now, optionSeconds, segment, sleep } from "./encoding.mjs";
-import { JobFailed, jobLabel, timeoutError, warnOnStderr, WorkmanagerError } from "./errors.mjs";
+import { JobFailed, jobLabel, timeoutError, Unavailable, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
 import { currentParent, submitHeaders, takeFollowUp } from "./follow_ups.mjs";
 import { HandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
@@ -32,6 +32,7 @@ import { Worker } from "./worker.mjs";
 
 const POLL = 5; // the long poll for a job's end or the feed
 const ACTION_POLL = 0.25; // between requests for the progress of an action
+const INTERRUPTIONS = ["stopping", "not_found", "unavailable"]; // the codes of an action whose node has stopped or lost it
 const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
 
 export const JOB_STATES = ["queued", "leased", "completed", "failed", "cancelled"];
@@ -517,14 +518,69 @@ class NodeAccess {
     const target = Array.isArray(selection) ? { ids: selection } : { filter: selection };
     const body = JSON.stringify({ do: action, ...target, dry_run: dryRun, ...start });
     const headers = { "Content-Type": "application/json" };
-    let progress = await confirmFilter(target.filter ?? {}, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
+    const filter = target.filter ?? {};
+    const begin = () => confirmFilter(filter, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
+
+    // A repeat of another action would also change newer jobs.
+    const isLabelPurge = action === "purge" && Object.keys(filter).join() === "label";
+    let progress = await (isLabelPurge ? this.#purgeLabel(begin) : begin());
     while (!progress.ended) {
       await sleep(ACTION_POLL);
-      progress = await this.#transport.json("GET", `/v1/actions/${segment(progress.id)}`);
+      progress = await this.#progressOf(progress);
     }
-    const { jobs, changed, skipped, why, would_change, error } = progress;
-    if (error) throw new WorkmanagerError(`${action} stopped after ${changed} of ${jobs} jobs: ${error}`);
+
+    const { jobs, changed, skipped, why, would_change, error, code } = progress;
+    if (error) throw new WorkmanagerError(`${action} stopped after ${changed} of ${jobs} jobs: ${error}`, 0, code);
     return { matched: jobs, changed, skipped, why, would_change };
+  }
+
+  /**
+   * @param {{id: string}} action
+   * @param {number} [retryFor]
+   */
+  #progressOf({ id }, retryFor) {
+    return this.#transport.json("GET", `/v1/actions/${segment(id)}`, { retryFor });
+  }
+
+  /**
+   * Purges a label, repeats that if it is interrupted, and returns the total.
+   * @param {() => Promise<any>} begin
+   */
+  async #purgeLabel(begin) {
+    const { retryFor } = this.#transport;
+    let total = await this.#awaitPurge(await begin());
+    let deadline = now() + retryFor;
+    while (INTERRUPTIONS.includes(total.code) && now() < deadline) {
+      await sleep(ACTION_POLL);
+      const rest = await this.#awaitPurge(await begin());
+      if (rest.changed) deadline = now() + retryFor;
+
+      // A purge erases the label, so the jobs that no longer match were purged, even if that was never reported.
+      const purged = Math.max(total.changed, total.jobs - rest.jobs);
+      total = { ...rest, jobs: purged + rest.jobs, changed: purged + rest.changed };
+    }
+    return total;
+  }
+
+  /**
+   * Returns the last known state of a purge. If it is interrupted, that has the error and its code.
+   * @param {any} progress
+   */
+  async #awaitPurge(progress) {
+    try {
+      while (!progress.ended) {
+        await sleep(ACTION_POLL);
+        // The first try does not wait for a node that has left.
+        progress = await this.#progressOf(progress, 0).catch((error) => {
+          if (!(error instanceof Unavailable) || INTERRUPTIONS.includes(error.code)) throw error;
+          return this.#progressOf(progress);
+        });
+      }
+    } catch (error) {
+      if (!(error instanceof WorkmanagerError) || !INTERRUPTIONS.includes(error.code)) throw error;
+      return { ...progress, ended: true, error: error.message, code: error.code };
+    }
+    return progress;
   }
 
   /**

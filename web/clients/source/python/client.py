@@ -31,7 +31,7 @@ from .encoding import (
     _to_json,
     _to_seconds,
 )
-from .errors import Error, JobFailed, _reject_empty_time, log
+from .errors import Error, JobFailed, Unavailable, _reject_empty_time, log
 from .execution import (
     Handler,
     _call_in_thread,
@@ -79,6 +79,7 @@ if TYPE_CHECKING:
 # Times are in seconds.
 _POLL = 5.0  # the long poll for a job's end or the feed
 _ACTION_POLL = 0.25  # between requests for the progress of an action
+_INTERRUPTIONS = ("stopping", "not_found", "unavailable")  # the codes of an action whose node has stopped or lost it
 _ABORT_TIMEOUT = 30.0  # for a cancelled work_async; it exceeds the sum of the waits in _Worker._shut_down
 
 _DELAYED_STATES = ("retrying", "snoozed", "scheduled")
@@ -586,12 +587,18 @@ class Client:
         target: dict[str, Any] = {"ids": selection} if isinstance(selection, list) else {"filter": selection}
         body = _to_json({"do": do, **target, "dry_run": bool(dry_run), **start}).encode()
         request = _Request("POST", "/v1/jobs/actions", {}, body, {"Content-Type": "application/json"})
-        action = self._send_filtered(request, target.get("filter", {}))
-        while not action["ended"]:
-            time.sleep(_ACTION_POLL)
-            action = self._json("GET", "/v1/actions/" + _segment(action["id"]))
+        where = target.get("filter", {})
+        if do == "purge" and list(where) == ["label"]:  # a repeat of another action would also change newer jobs
+            action = self._purge_label(request)
+        else:
+            action = self._send_filtered(request, where)
+            while not action["ended"]:
+                time.sleep(_ACTION_POLL)
+                action = self._action_progress(action)
+
         if "error" in action:
-            raise Error(f"{do} stopped after {action['changed']} of {action['jobs']} jobs: {action['error']}")
+            message = f"{do} stopped after {action['changed']} of {action['jobs']} jobs: {action['error']}"
+            raise Error(message, code=action.get("code", ""))
         return Action(
             matched=action["jobs"],
             changed=action["changed"],
@@ -599,6 +606,42 @@ class Client:
             why=action.get("why", ""),
             would_change=action.get("would_change"),
         )
+
+    def _action_progress(self, action: Any, retry_for: float | None = None) -> Any:
+        return self._json("GET", "/v1/actions/" + _segment(action["id"]), retry_for=retry_for)
+
+    def _purge_label(self, request: _Request) -> Any:
+        """Purge a label, repeat that if it is interrupted, and return the total."""
+        action = self._run_purge(request)
+        deadline = time.monotonic() + self._retry_for
+        while action.get("code") in _INTERRUPTIONS and time.monotonic() < deadline:
+            time.sleep(_ACTION_POLL)
+            rest = self._run_purge(request)
+            if rest["changed"]:
+                deadline = time.monotonic() + self._retry_for
+
+            # A purge erases the label, so the jobs that no longer match were purged, even if that was never reported.
+            purged = max(action["changed"], action["jobs"] - rest["jobs"])
+            action = {**rest, "jobs": purged + rest["jobs"], "changed": purged + rest["changed"]}
+        return action
+
+    def _run_purge(self, request: _Request) -> Any:
+        """Start a purge, and return its last known state. If it is interrupted, that has the error and its code."""
+        action = _decode_json(self._try_nodes(request))
+        try:
+            while not action["ended"]:
+                time.sleep(_ACTION_POLL)
+                try:
+                    action = self._action_progress(action, retry_for=0)  # do not wait for a node that has left
+                except Unavailable as error:
+                    if error.code in _INTERRUPTIONS:
+                        raise
+                    action = self._action_progress(action)
+        except Error as error:
+            if error.code not in _INTERRUPTIONS:
+                raise
+            return {**action, "error": str(error), "code": error.code}
+        return action
 
     def _send_filtered(self, request: _Request, params: dict[str, Any]) -> Any:
         """Send a request with a filter. Raise Error if the node ignores it, as one up to 0.6.0 may."""
