@@ -73,11 +73,11 @@ func (f refusingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // serveOutputs serves jobs whose output has size bytes, through a transport that refuses some requests. It returns the
 // number of the handler's calls.
-func serveOutputs(t *testing.T, c *client.Client, size int, isRefused func(r *http.Request, calls int64) bool) *atomic.Int64 {
+func serveOutputs(t *testing.T, c *client.Client, lease time.Duration, size int, isRefused func(r *http.Request, calls int64) bool) *atomic.Int64 {
 	calls := new(atomic.Int64)
 	transport := refusingTransport{c.HTTP.Transport, func(r *http.Request) bool { return isRefused(r, calls.Load()) }}
 	worker := &client.Client{URLs: c.URLs, HTTP: &http.Client{Transport: transport}}
-	startServe(t, worker, client.ServeOptions{}, func(context.Context, io.Reader, client.Leased) (io.Reader, error) {
+	startServe(t, worker, client.ServeOptions{Lease: lease}, func(context.Context, io.Reader, client.Leased) (io.Reader, error) {
 		calls.Add(1)
 		return bytes.NewReader(make([]byte, size)), nil
 	})
@@ -91,8 +91,9 @@ func TestServe_reportOutlastsALongOutage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T, c *client.Client) {
 				const outage = 200 * time.Second
+				const lease = 2 * outage // a node that was down extends the leases, but this one keeps running
 				start := time.Now()
-				calls := serveOutputs(t, c, size, func(_ *http.Request, calls int64) bool { return calls > 0 && time.Since(start) < outage })
+				calls := serveOutputs(t, c, lease, size, func(_ *http.Request, calls int64) bool { return calls > 0 && time.Since(start) < outage })
 				id := submitToK(t, c, client.Task{})
 
 				time.Sleep(outage)
@@ -107,7 +108,7 @@ func TestServe_reportOutlastsALongOutage(t *testing.T) {
 
 func TestServe_givesUpAReportThatAloneKeepsFailing(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *client.Client) {
-		serveOutputs(t, c, 10<<10, func(r *http.Request, calls int64) bool { return calls == 1 && r.Method == http.MethodPut })
+		serveOutputs(t, c, time.Minute, 10<<10, func(r *http.Request, calls int64) bool { return calls == 1 && r.Method == http.MethodPut })
 		id := submitToK(t, c, client.Task{})
 
 		time.Sleep(4 * time.Minute)
