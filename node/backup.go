@@ -54,12 +54,12 @@ func CheckBackup(ctx context.Context, file string) (BackupInfo, error) {
 }
 
 // Restore creates the data directory dir, which must be empty or missing, from a backup.
-func Restore(ctx context.Context, file, dir string) (BackupInfo, error) {
-	return backup.Restore(ctx, file, dir)
+func Restore(ctx context.Context, file, dir string, opts ...backup.Option) (BackupInfo, error) {
+	return backup.Restore(ctx, file, dir, opts...)
 }
 
 // SalvageBackup is Restore for a backup that may have damaged blobs. It restores the rest, and lists
 // the affected jobs.
-func SalvageBackup(ctx context.Context, file, dir string) (SalvageReport, error) {
-	return backup.Salvage(ctx, file, dir)
+func SalvageBackup(ctx context.Context, file, dir string, opts ...backup.Option) (SalvageReport, error) {
+	return backup.Salvage(ctx, file, dir, opts...)
 }

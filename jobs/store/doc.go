@@ -170,6 +170,7 @@
 //	replica_floor.go           the time before which no ended row is kept
 //	replica_spare.go           keeps failed jobs and unconsumed results from early deletion
 //	replica_obsolete.go        open rows from before that time
+//	replica_alone.go           takes over the jobs of a peer that a restore has forgotten
 //	replica_compare.go         digests for comparing the nodes, and Recount
 //	replica_quarantine.go      quarantined workers, and values to recompute
 //	replica_sweep.go           drops progress that may be a quarantined worker's

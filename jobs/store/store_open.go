@@ -208,6 +208,9 @@ func (s *Store) open(ctx context.Context) error {
 	if err := errors.Join(s.Leases.loadTicketKeys(ctx), s.w.parked.load(ctx), s.Blobs.openBlobs(ctx), s.Replica.recheckAllParked(ctx)); err != nil {
 		return wrapOpenError(path, err)
 	}
+	if err := s.Replica.inheritFromPeer(ctx); err != nil {
+		return wrapOpenError(path, err)
+	}
 	s.Blobs.uncached.isPartial.Store(s.Blobs.mayLackInputs())
 	return wrapOpenError(path, s.startScrub(ctx))
 }

@@ -81,13 +81,14 @@ func TestManual_keepsReleasedAnchors(t *testing.T) {
 		notwritable overloaded pairnotinstep queuedown queueold replicationlags rowsdamaged schedulefailing stalled
 		valuesdisagree versionsdiffer workerwrong`
 	released := map[string][]string{
-		"aws":       {"restore-a-pair"},
-		"celery":    {},
-		"clients":   {"workers"},
-		"dashboard": {"the-page-of-a-job"},
-		"protocol":  {},
-		"upgrading": {"before-you-upgrade", "upgrade-a-pair", "upgrade-on-aws", "roll-back", "roll-back-on-aws", "releases"},
-		"workers":   {"offer-a-command-over-http"},
+		"aws":        {"restore-a-pair"},
+		"celery":     {},
+		"clients":    {"workers"},
+		"dashboard":  {"the-page-of-a-job"},
+		"operations": {"return-to-one-node"},
+		"protocol":   {},
+		"upgrading":  {"before-you-upgrade", "upgrade-a-pair", "upgrade-on-aws", "roll-back", "roll-back-on-aws", "releases"},
+		"workers":    {"offer-a-command-over-http"},
 	}
 	for name := range strings.FieldsSeq(alerts) {
 		released["alerts"] = append(released["alerts"], "workmanager"+name)

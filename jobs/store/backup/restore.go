@@ -43,32 +43,38 @@ func check(parent string, restoreInto func(dir string) (Report, error)) (Info, e
 	return r.Info, err
 }
 
+// Option changes what a restore does.
+type Option int
+
+// Alone makes the restored node forget its peer, and take over the peer's jobs.
+const Alone Option = 1
+
 // Restore creates the data directory dir from a backup. dir must be empty or not exist. On success dir
 // holds the complete database and blobs, and after an error nothing is left. A node started there has a
 // new boot ID, from which the peer detects the rollback, and both nodes replicate all rows again.
 // If the caller is root, the files belong to the owner of dir or, for a new dir, of its parent.
 //
 // If only blobs are damaged, the error is a *DamagedBlobsError.
-func Restore(ctx context.Context, file, dir string) (Info, error) {
-	r, err := restoreFile(ctx, file, dir, restoreAll)
+func Restore(ctx context.Context, file, dir string, opts ...Option) (Info, error) {
+	r, err := restoreFile(ctx, file, dir, restoreAll, opts...)
 	return r.Info, err
 }
 
 // RestoreStream is Restore for a stream. It needs no space beyond the restored directory.
-func RestoreStream(ctx context.Context, r io.Reader, dir string) (Info, error) {
-	report, err := restoreStream(ctx, r, dir, restoreAll)
+func RestoreStream(ctx context.Context, r io.Reader, dir string, opts ...Option) (Info, error) {
+	report, err := restoreStream(ctx, r, dir, restoreAll, opts...)
 	return report.Info, err
 }
 
 // Salvage is Restore for a backup that may have damaged blobs. It restores the rest. A node treats those
 // blobs as lost on its disk: it fetches them from its peer, or else records the loss in the jobs.
-func Salvage(ctx context.Context, file, dir string) (Report, error) {
-	return restoreFile(ctx, file, dir, skipDamaged)
+func Salvage(ctx context.Context, file, dir string, opts ...Option) (Report, error) {
+	return restoreFile(ctx, file, dir, skipDamaged, opts...)
 }
 
 // SalvageStream is Salvage for a stream.
-func SalvageStream(ctx context.Context, r io.Reader, dir string) (Report, error) {
-	return restoreStream(ctx, r, dir, skipDamaged)
+func SalvageStream(ctx context.Context, r io.Reader, dir string, opts ...Option) (Report, error) {
+	return restoreStream(ctx, r, dir, skipDamaged, opts...)
 }
 
 // Report describes a restored backup.
@@ -104,7 +110,7 @@ const (
 	skipDamaged                    // damaged blobs are left out, and the rest is restored
 )
 
-func restoreFile(ctx context.Context, file, dir string, mode restoreMode) (Report, error) {
+func restoreFile(ctx context.Context, file, dir string, mode restoreMode, opts ...Option) (Report, error) {
 	src, f, err := openFile(file)
 	if err != nil {
 		return Report{}, err
@@ -113,20 +119,20 @@ func restoreFile(ctx context.Context, file, dir string, mode restoreMode) (Repor
 	if src.want.Schema > store.LatestSchema() {
 		return Report{}, fmt.Errorf("%s has schema %d, this release knows up to %d: use the release that made it, or a newer one", file, src.want.Schema, store.LatestSchema())
 	}
-	return restore(ctx, src, dir, mode)
+	return restore(ctx, src, dir, mode, opts)
 }
 
-func restoreStream(ctx context.Context, r io.Reader, dir string, mode restoreMode) (Report, error) {
+func restoreStream(ctx context.Context, r io.Reader, dir string, mode restoreMode, opts ...Option) (Report, error) {
 	src, err := openStream(r)
 	if err != nil {
 		return Report{}, err
 	}
-	report, err := restore(ctx, src, dir, mode)
+	report, err := restore(ctx, src, dir, mode, opts)
 	// If the stream was truncated, report that rather than the errors that the truncation caused.
 	return report, cmp.Or(src.err, err)
 }
 
-func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ Report, err error) {
+func restore(ctx context.Context, src *source, dir string, mode restoreMode, opts []Option) (_ Report, err error) {
 	if err := datadir.InitSQLite(); err != nil {
 		return Report{}, err
 	}
@@ -194,8 +200,13 @@ func restore(ctx context.Context, src *source, dir string, mode restoreMode) (_ 
 	}
 
 	if len(report.Lost) > 0 {
-		if err := markLosses(ctx, path); err != nil {
+		if err := execSQL(ctx, path, store.MarkRestoredLossesSQL); err != nil {
 			return Report{}, fmt.Errorf("restore: %w", err)
+		}
+	}
+	if slices.Contains(opts, Alone) {
+		if err := execSQL(ctx, path, store.ForgetPeerSQL); err != nil {
+			return Report{}, fmt.Errorf("restore: forget the peer: %w", err)
 		}
 	}
 
@@ -234,13 +245,13 @@ func missingDirs(dir string) []string {
 	return append([]string{dir}, missingDirs(filepath.Dir(filepath.Clean(dir)))...)
 }
 
-// markLosses makes the node that opens a restored database look for lost blobs at once.
-func markLosses(ctx context.Context, path string) error {
+// execSQL changes a database that is being restored. It needs no journal, since the file is deleted after an error.
+func execSQL(ctx context.Context, path, query string) error {
 	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: path}).EscapedPath()+"?_pragma=journal_mode(OFF)")
 	if err != nil {
 		return err
 	}
-	_, err = db.ExecContext(ctx, store.MarkRestoredLossesSQL)
+	_, err = db.ExecContext(ctx, query)
 	return errors.Join(err, db.Close())
 }
 

@@ -53,11 +53,18 @@ func forecast(s *api.Status, o forecastInput) api.Forecast {
 	queue := f.Text + ". " + f.Reason
 	f.State = api.ForecastSplit
 	f.Text = fmt.Sprintf("Node %s has been down for %s. This node %s. %s", p.Node, formatAge(o.unreachableFor), accepts, copies)
+	if o.unreachableFor >= lostAfter {
+		f.Text += ". If that node will not return, replace it or see " + singleNodePage
+	}
 	f.Reason = strings.TrimSpace(queue)
 	return f
 }
 
-const nothingQueued = "Nothing queued"
+const (
+	nothingQueued = "Nothing queued"
+	// lostAfter is how long a peer is down before the forecast suggests that it may be lost.
+	lostAfter = time.Hour
+)
 
 // queueForecast is the forecast without the state of the peer.
 func queueForecast(s *api.Status, o forecastInput) api.Forecast {

@@ -130,6 +130,8 @@ func TestForecast(t *testing.T) {
 			"Node b has been down for 20 min 0 s. This node still accepts jobs. The latest state of up to 118 jobs may be on this node's disk only", "12,480 jobs left, about 35 min. 6.3/s completed", 12480e6 / 5.9e6},
 		"split, idle": {&api.Status{Now: now, Workers: 1, Completed: 1, Peer: api.PeerStatus{Node: "b", Session: "down"}}, with(forecastInput{}, time.Minute), "split",
 			"Node b has been down for 1 min 0 s. This node still accepts jobs. All jobs of this node are on both disks", "Nothing queued.", 0},
+		"split for long": {&api.Status{Now: now, Workers: 1, Completed: 1, Peer: api.PeerStatus{Node: "b", Session: "down"}}, with(forecastInput{}, time.Hour), "split",
+			"Node b has been down for 1 h 0 min. This node still accepts jobs. All jobs of this node are on both disks. If that node will not return, replace it or see /docs/operations#return-to-one-node", "Nothing queued.", 0},
 		"not split before five seconds":   {work(func(s *api.Status) { s.Peer = api.PeerStatus{Node: "b", Session: "down"} }), with(steady, 4*time.Second), "draining", "12,480 jobs left, about 35 min", "", 12480e6 / 5.9e6},
 		"not split before a peer was met": {work(func(s *api.Status) { s.Peer = api.PeerStatus{Session: "down"} }), with(steady, time.Hour), "draining", "12,480 jobs left, about 35 min", "", 12480e6 / 5.9e6},
 		"almost done":                     {work(func(s *api.Status) { s.Queued, s.Leased, s.RemainingIterations = 0, 1, 100 }), steady, "draining", "1 job left, under 1 s", "", 100 / 6.3e6},

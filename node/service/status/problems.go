@@ -32,6 +32,8 @@ const (
 	RenewAPIAdvice = "replace the files of --api-cert and --api-key"
 	SpotAdvice     = "check the account's policies, Spot quota and service-linked role for Spot, or remove --spot at both nodes"
 
+	// singleNodePage has the steps for a node whose peer will not return.
+	singleNodePage = "/docs/operations#return-to-one-node"
 	// storageAdvice is for a node that cannot store although it has room.
 	storageAdvice = "check that the node's disk responds, and that its database and blobs are in place and writable; its log has the details"
 )
@@ -255,7 +257,7 @@ func syncAdvice(s *api.Status) string {
 	case codesOf(s).blocksReplicas():
 		return s.SpaceWarning.Advice
 	case s.Peer.Session == "down":
-		return "is the other node running? Are its API port (TCP) and gossip port (TCP and UDP) reachable from here?"
+		return "is the other node running? Are its API port (TCP) and gossip port (TCP and UDP) reachable from here? To continue without it, see " + singleNodePage
 	case s.Peer.Session == "connected":
 		return "open the ports in both directions: API (TCP) and gossip (TCP and UDP)"
 	case s.SpaceWarning != nil:

@@ -203,7 +203,7 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 	switch all := st.AllJobs(); {
 	case st.Peer.Session == "down":
 		in.held = PeerName(&st.Peer) + " is down"
-		in.remedy = "start or replace that node"
+		in.remedy = "start or replace that node, or continue without it (" + singleNodePage + ")"
 	case all.Queued > all.Completed+all.Failed+all.Cancelled:
 		in.held = "most jobs are still queued"
 		freesRoomSoon := st.Writable || in.obstacle == "" // otherwise completed jobs stay for the whole retention

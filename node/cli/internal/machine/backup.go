@@ -71,6 +71,7 @@ func RestoreCommand(ui *term.Terminal) *cli.Command {
 		ArgsUsage: "FILE",
 		Flags: []cli.Flag{
 			dataDirFlag("create the data directory `DIR`"),
+			&cli.BoolFlag{Name: "alone", Usage: "make it a single node, which forgets its peer and takes over the peer's jobs; start it without --join"},
 			&cli.BoolFlag{Name: "skip-damaged", Usage: "restore a backup without its damaged inputs, outputs and attached files"},
 			term.ReportFlag(),
 		},
@@ -196,15 +197,19 @@ func restore(c *cli.Context, ui *term.Terminal) error {
 		return err
 	}
 	dir := c.String("data-dir")
+	var opts []backup.Option
+	if c.Bool("alone") {
+		opts = append(opts, backup.Alone)
+	}
 	if c.Bool("skip-damaged") {
-		return salvage(c, ui, file, dir)
+		return salvage(c, ui, file, dir, opts)
 	}
 
 	var info node.BackupInfo
 	if file == standardStream {
-		info, err = backup.RestoreStream(c.Context, ctxio.Reader(c.Context, ui.Stdin), dir)
+		info, err = backup.RestoreStream(c.Context, ctxio.Reader(c.Context, ui.Stdin), dir, opts...)
 	} else {
-		info, err = node.Restore(c.Context, file, dir)
+		info, err = node.Restore(c.Context, file, dir, opts...)
 	}
 	if err != nil {
 		return withSalvageHint(err, "nothing was restored; add --skip-damaged to restore everything that is intact")
@@ -214,12 +219,12 @@ func restore(c *cli.Context, ui *term.Terminal) error {
 }
 
 // salvage implements restore --skip-damaged.
-func salvage(c *cli.Context, ui *term.Terminal, file, dir string) (err error) {
+func salvage(c *cli.Context, ui *term.Terminal, file, dir string, opts []backup.Option) (err error) {
 	var r node.SalvageReport
 	if file == standardStream {
-		r, err = backup.SalvageStream(c.Context, ctxio.Reader(c.Context, ui.Stdin), dir)
+		r, err = backup.SalvageStream(c.Context, ctxio.Reader(c.Context, ui.Stdin), dir, opts...)
 	} else {
-		r, err = node.SalvageBackup(c.Context, file, dir)
+		r, err = node.SalvageBackup(c.Context, file, dir, opts...)
 	}
 	if err != nil {
 		return err
@@ -246,10 +251,15 @@ func salvage(c *cli.Context, ui *term.Terminal, file, dir string) (err error) {
 		}
 		return nil
 	}
+
+	hint := "the node fetches lost blobs from its peer; if the peer has no copy, submit these jobs again"
+	if c.Bool("alone") {
+		hint = "submit these jobs again; or, if the peer still has its data, restore without --alone, and let the node fetch the lost blobs"
+	}
 	return &term.Failure{
 		Exit: term.ExitJobFailed, Code: "incomplete",
 		Err:  fmt.Errorf("the backup was restored, but with %s", jobs.Plural(len(affected), "incomplete job")),
-		Hint: "the node fetches lost blobs from its peer; if the peer has no copy, submit these jobs again",
+		Hint: hint,
 	}
 }
 
@@ -279,7 +289,12 @@ func printRestored(c *cli.Context, ui *term.Terminal, k backupReport) error {
 	if err == nil && os.Getuid() == 0 && fi.Sys().(*syscall.Stat_t).Uid == 0 {
 		ui.Say("the files belong to root; if the node runs as another user, first run: chown -R USER: %s", k.DataDir)
 	}
-	ui.Say("start the node with --name %s --data-dir %s", k.Node, k.DataDir)
+
+	flags := fmt.Sprintf("--name %s --data-dir %s", k.Node, k.DataDir)
+	if c.Bool("alone") {
+		flags += ", and without --join"
+	}
+	ui.Say("start the node with %s", flags)
 	return nil
 }
 
