@@ -19,8 +19,12 @@ const SuspectLosses = 2
 // firstIsolation is the Isolation of a new suspect.
 const firstIsolation = 30 * time.Second
 
-// LossHint ends the error of a job that has lost too many workers. Every idle Celery worker searches for it.
-const LossHint = "the job may be killing its worker"
+// These texts mark the error of an abandoned job, whose handler never reported an outcome. Every idle Celery worker
+// searches for them.
+const (
+	LossHint    = "the job may be killing its worker" // ends the error of a job that has lost too many workers
+	CrashPrefix = "the handler process crashed"       // begins the error of a job whose handler process has died
+)
 
 // slotsHint precedes LossHint if a lost worker had other jobs too. A worker inside an application cannot lower its slots.
 const slotsHint = "the workers may have too many slots for their memory"

@@ -73,8 +73,14 @@ func TestTallies_fullDiskPostponesTheIndex(t *testing.T) {
 	}
 }
 
-func TestTallies_searchForLossesFindsAllAndSkipsOtherFailures(t *testing.T) {
+func TestTallies_searchForAbandonedJobsFindsAllAndSkipsOtherFailures(t *testing.T) {
 	t.Parallel()
+	checkSearchForAbandoned(t, jobs.LossHint, "3 workers were lost while running this job; "+jobs.LossHint, "killing")
+	checkSearchForAbandoned(t, jobs.CrashPrefix, jobs.CrashPrefix+": exit 1: MemoryError", "handler")
+}
+
+// checkSearchForAbandoned searches for a mark, which the error "loss" has, and of which "word" is a part.
+func checkSearchForAbandoned(t *testing.T, mark, loss, word string) {
 	ctx := t.Context()
 	s := openUnsynced(t, t.TempDir(), "")
 	defer s.Close()
@@ -88,11 +94,11 @@ func TestTallies_searchForLossesFindsAllAndSkipsOtherFailures(t *testing.T) {
 	for i := range maxErrors + 1 {
 		fail("crowded", "", "rule "+letters(i)+": no 'order' 12345")
 	}
-	const loss = "3 workers were lost while running this job; " + jobs.LossHint
-	const losses = 3
+	const losses = 4
 	fail("", "", loss)
-	fail("", "killing", loss) // the name masks the hint
+	fail("", word, loss)      // the name masks the mark
 	fail("crowded", "", loss) // counted under otherErrors
+	fail("crowded", word, loss)
 	if _, err := s.TaskTable.Submit(ctx, orders); err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +106,7 @@ func TestTallies_searchForLossesFindsAllAndSkipsOtherFailures(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	f := jobs.Filter{Error: jobs.LossHint}
+	f := jobs.Filter{Error: mark}
 	page, _, _, err := s.Browser.Find(ctx, jobs.ListQuery{Filter: &f, State: jobs.StateFailed, Limit: 200})
 	if err != nil || len(page) != losses {
 		t.Errorf("listed %d jobs, %v; want %d", len(page), err, losses)
@@ -110,9 +116,9 @@ func TestTallies_searchForLossesFindsAllAndSkipsOtherFailures(t *testing.T) {
 		t.Errorf("found the groups %+v, %v; want two with %d jobs", groups, err, losses)
 	}
 	sel := &selection{Filter: f, state: jobs.StateFailed}
-	query := "SELECT count(*) FROM tallies WHERE " + sel.tallies()
+	query := "SELECT sum(jobs) FROM tallies WHERE " + sel.tallies()
 	var examined int
 	if err := s.read.QueryRowContext(ctx, query, sel.args...).Scan(&examined); err != nil || examined != losses {
-		t.Errorf("examined the jobs of %d tallies, %v; want %d", examined, err, losses)
+		t.Errorf("examined %d jobs, %v; want %d", examined, err, losses)
 	}
 }

@@ -363,7 +363,7 @@ CREATE TABLE tallies (
   kind     TEXT    NOT NULL,
   -- As in jobs: 0 open, 1 failed, 2 cancelled, 3 completed.
   rank     INTEGER NOT NULL,
-  -- The normalized error of failed jobs (`jobs.ErrorKey`). Those beyond `maxErrors` share the tally 'other errors'.
+  -- The normalized error of failed jobs (`jobs.ErrorKey`). Those beyond `maxErrors` share 'other errors' or 'other ordinary errors'.
   error    TEXT    NOT NULL,
   -- The number of jobs, and the total size of their outputs.
   jobs     INTEGER NOT NULL DEFAULT 0,

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/node/tests/e2e/harness"
 	"workmanager/web/api"
 )
@@ -75,7 +76,7 @@ func (h historyBench) restart(b *testing.B) {
 // polls replays the periodic requests of Celery and KEDA.
 func (h historyBench) polls(b *testing.B) {
 	const revoked, control = "/v1/kinds?kind=celery-revoked", "/v1/kinds?kind=celery-control"
-	lost := "/v1/failures?error=" + url.QueryEscape("the job may be killing its worker")
+	lost, crashed := "/v1/failures?error="+url.QueryEscape(jobs.LossHint), "/v1/failures?error="+url.QueryEscape(jobs.CrashPrefix)
 	n := h.start(b)
 	defer n.Stop()
 	awaitIdleCPU(n)
@@ -83,7 +84,7 @@ func (h historyBench) polls(b *testing.B) {
 		name  string
 		paths []string
 	}{
-		{"worker", []string{lost}},
+		{"worker", []string{lost, crashed}},
 		{"probe-0.8.0", []string{revoked, "/v1/kinds?limit=200", control}},
 		{"probe", []string{revoked, control}},
 		{"keda", []string{"/v1/kinds?kind=celery.queue0"}},
