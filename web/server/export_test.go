@@ -38,6 +38,15 @@ func SlowLine(b []byte, max int64) (Line, error) {
 	return p.parseSlow(b)
 }
 
+// FastReport reads a report by the fast path, if it can.
+func FastReport(line []byte) (api.WorkReport, bool) { return parseCompletion(line) }
+
+// SlowReport reads a report without the fast path.
+func SlowReport(line []byte) (in api.WorkReport, err error) {
+	err = unmarshal(line, &in)
+	return in, err
+}
+
 // Whole reads an integer as a query spells it.
 func Whole(s string) (int64, bool) { return parseInteger(s) }
 

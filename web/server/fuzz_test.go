@@ -65,6 +65,40 @@ func FuzzBatchLine(f *testing.F) {
 	})
 }
 
+// usualReports are completions as the JavaScript and Python workers write them.
+var usualReports = []string{
+	`{"lease":"a.b-c_1","type":"application/json","output":"QUI="}`,
+	`{"lease": "a", "output": "", "type": "text/plain; charset=utf-8"}` + "\n",
+}
+
+// FuzzReportLine holds the fast reading of a report to encoding/json.
+func FuzzReportLine(f *testing.F) {
+	for _, s := range append([]string{
+		`{}`, `{"lease":"a"}`, `{"lease":"a",}`, `{"lease":"a"}}`, `{"lease":"a" "type":"b"}`, `{"lease":"a`, `{"lease":}`, `{"lease":1}`, `{"LEASE":"a"}`,
+		`{"lease":"a","lease":"b"}`, `{"lease":"\u0061"}`, `{"lease":"a\","type":"b"}`, "{\"lease\":\"a\tb\"}", "{\"type\":\"\xff\"}", `{"lease":"a","final":true}`,
+		`{"output":null}`, `{"output":1234}`, `{"output":"QQ"}`, `{"output":"QR=="}`, `{"output":"===="}`, `{"output":"Q\/=="}`, "{\"output\":\"QQ\r\r\r\r==\"}", `{"output":"QUI=","output":"QQ=="}`,
+	}, usualReports...) {
+		f.Add([]byte(s))
+	}
+	f.Fuzz(func(t *testing.T, line []byte) {
+		fast, ok := server.FastReport(line)
+		if !ok {
+			return
+		}
+		if slow, err := server.SlowReport(line); err != nil || !reflect.DeepEqual(fast, slow) {
+			t.Fatalf("%q: fast %+v, slow %+v, %v", line, fast, slow, err)
+		}
+	})
+}
+
+func TestReportLine_usualReportsTakeTheFastPath(t *testing.T) {
+	for _, line := range usualReports {
+		if _, isFast := server.FastReport([]byte(line)); !isFast {
+			t.Errorf("%s took the slow path", line)
+		}
+	}
+}
+
 func TestBatchLine_usualLinesTakeTheFastPath(t *testing.T) {
 	for _, line := range []string{`{"data":"QQ==","iterations":5}`, `{"kind":"k","key":"a","priority":1,"data":"QQ=="}`} {
 		if _, isFast := server.FastLine([]byte(line), fuzzMax); !isFast {

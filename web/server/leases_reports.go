@@ -149,9 +149,9 @@ type reportLine struct {
 
 // readReport parses a line into t and stores its inline output, if any.
 func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) error {
-	var in api.WorkReport
-	if err := unmarshal(quoteRetryAfter(line), &in); err != nil {
-		return explainLine(line, err)
+	in, err := parseReport(line)
+	if err != nil {
+		return err
 	}
 	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr, Start: in.Start}
 
@@ -174,7 +174,6 @@ func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) er
 		}
 	}
 
-	var err error
 	if in.Delivered != nil {
 		t.Output, err = deliveredOf(in.Delivered)
 	}
@@ -184,6 +183,50 @@ func (s *leaseServer) readReport(r *http.Request, line []byte, t *reportLine) er
 		}
 	}
 	return err
+}
+
+// parseReport parses any report.
+func parseReport(line []byte) (api.WorkReport, error) {
+	if in, ok := parseCompletion(line); ok {
+		return in, nil
+	}
+
+	var in api.WorkReport
+	if err := unmarshal(quoteRetryAfter(line), &in); err != nil {
+		return in, explainLine(line, err)
+	}
+	return in, nil
+}
+
+// parseCompletion parses the usual report: a lease, an output and its type. ok is false for any other line, valid or
+// not. encoding/json would pass over the output three times, a byte at a time. See FuzzReportLine.
+func parseCompletion(line []byte) (in api.WorkReport, ok bool) {
+	ok = scanFlatObject(line, func(name, value []byte, isString bool) bool {
+		switch string(name) {
+		case "output":
+			output, isValid := decodeOutput(value)
+			in.Output = &output
+			return isString && isValid
+		case "lease":
+			in.Lease = string(value)
+		case "type":
+			in.Type = string(value)
+		default:
+			return false
+		}
+		return isString && !bytes.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' || r == '\\' })
+	})
+	return in, ok
+}
+
+// decodeOutput decodes base64 without line breaks.
+func decodeOutput(text []byte) (output []byte, ok bool) {
+	if len(text) == 0 || len(text)%4 != 0 {
+		return []byte{}, len(text) == 0
+	}
+	output = make([]byte, len(text)/4*3)
+	n, ok := upload.DecodeBase64(output, text)
+	return output[:n], ok
 }
 
 // deliveredOf parses the size and hash of an output that the worker wrote to its destination instead of uploading.

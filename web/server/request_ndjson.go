@@ -35,10 +35,10 @@ func explainLine(line []byte, err error) error {
 		return err
 	}
 	line = bytes.TrimSpace(line)
-	if hasPrefix(line, "[") {
+	if bytes.HasPrefix(line, []byte("[")) {
 		return errArrayBody
 	}
-	if hasPrefix(line, "{") {
+	if bytes.HasPrefix(line, []byte("{")) {
 		switch first := json.NewDecoder(bytes.NewReader(line)).Decode(new(struct{})); {
 		case first == nil && !json.Valid(line):
 			return errJoinedLines
@@ -52,5 +52,5 @@ func explainLine(line []byte, err error) error {
 // opensArray reports whether a line starts a JSON array that continues on later lines.
 func opensArray(line []byte) bool {
 	line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte(upload.ByteOrderMark)))
-	return hasPrefix(line, "[") && !json.Valid(line)
+	return bytes.HasPrefix(line, []byte("[")) && !json.Valid(line)
 }

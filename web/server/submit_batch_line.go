@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha512"
 	"errors"
@@ -71,103 +70,52 @@ func (p *lineReader) parseFast(b []byte) (l submission, ok bool) {
 	// Each JSON member has a bit in "seen".
 	const data, iterations, key, priority, checkpoints, kind = 1, 2, 4, 8, 16, 32
 	seen := 0
-	i := skipSpace(b, 0)
-	if i == len(b) || b[i] != '{' {
-		return l, false
-	}
 
-	for i++; ; i++ {
-		i = skipSpace(b, i)
+	ok = scanFlatObject(b, func(name, value []byte, isString bool) (ok bool) {
 		var member int
-		switch rest := b[i:]; {
-		case hasPrefix(rest, `"data"`):
-			member, i = data, i+6
-		case hasPrefix(rest, `"iterations"`):
-			member, i = iterations, i+12
-		case hasPrefix(rest, `"key"`):
-			member, i = key, i+5
-		case hasPrefix(rest, `"priority"`):
-			member, i = priority, i+10
-		case hasPrefix(rest, `"checkpoints"`):
-			member, i = checkpoints, i+13
-		case hasPrefix(rest, `"kind"`):
-			member, i = kind, i+6
-		default:
-			return l, false
+		switch string(name) {
+		case "data":
+			member, ok = data, isString && len(value) > 0 && p.decodeData(value)
+		case "key":
+			member = key
+			l.key, ok = parseUnescapedKey(value)
+			ok = ok && isString
+		case "kind":
+			l.isProgram, l.Action.Kind = true, string(value)
+			member, ok = kind, isString && jobs.CheckKind("body", l.Action.Kind) == nil
+		case "iterations":
+			member = iterations
+			l.iterations, ok = parseDigits(value, isString, 1, jobs.MaxIterations)
+		case "priority":
+			n, isValid := parseDigits(value, isString, 0, jobs.MaxPriority)
+			member, l.Priority, ok = priority, int(n), isValid
+		case "checkpoints":
+			n, isValid := parseDigits(value, isString, 0, jobs.MaxKeep)
+			member, l.checkpoints, ok = checkpoints, int(n), isValid
 		}
 
-		if i = skipSpace(b, i); i == len(b) || b[i] != ':' || seen&member != 0 {
-			return l, false
-		}
+		isRepeated := seen&member != 0
 		seen |= member
-		i = skipSpace(b, i+1)
+		return ok && !isRepeated
+	})
 
-		switch member {
-		case data, key, kind:
-			if i == len(b) || b[i] != '"' {
-				return l, false
-			}
-			i++
-			n := bytes.IndexByte(b[i:], '"')
-			if n <= 0 {
-				return l, false
-			}
-			switch text := b[i : i+n]; member {
-			case data:
-				ok = p.decodeData(text)
-			case key:
-				l.key, ok = parseUnescapedKey(text)
-			case kind:
-				l.isProgram = true
-				l.Action.Kind = string(text)
-				ok = jobs.CheckKind("body", l.Action.Kind) == nil
-			}
-			if !ok {
-				return l, false
-			}
-			i += n + 1
-		default:
-			n := i
-			var v uint64
-			for ; i < len(b) && i-n < 16 && b[i] >= '0' && b[i] <= '9'; i++ {
-				v = v*10 + uint64(b[i]-'0')
-			}
-			if i == n || b[n] == '0' && i-n > 1 {
-				return l, false
-			}
-			switch member {
-			case priority:
-				if v > jobs.MaxPriority {
-					return l, false
-				}
-				l.Priority = int(v)
-			case checkpoints:
-				if v > jobs.MaxKeep {
-					return l, false
-				}
-				l.checkpoints = int(v)
-			default:
-				if v < 1 || v > jobs.MaxIterations {
-					return l, false
-				}
-				l.iterations = v
-			}
-		}
+	isHashJob := seen&(data|iterations|kind) == data|iterations
+	isProgramJob := seen&(data|iterations|checkpoints|kind) == data|kind
+	return l, ok && (isHashJob || isProgramJob)
+}
 
-		if i = skipSpace(b, i); i == len(b) {
-			return l, false
-		}
-		switch b[i] {
-		case ',':
-		case '}':
-			isHashJob := seen&(data|iterations|kind) == data|iterations
-			isProgramJob := seen&(data|iterations|checkpoints|kind) == data|kind
-			isComplete := isHashJob || isProgramJob
-			return l, isComplete && skipSpace(b, i+1) == len(b)
-		default:
-			return l, false
-		}
+// parseDigits converts a value of scanFlatObject, and reports whether it is a valid JSON number from least to most.
+func parseDigits(digits []byte, isString bool, least, most uint64) (n uint64, ok bool) {
+	const maxDigits = 16 // of jobs.MaxIterations
+	hasLeadingZero := len(digits) > 1 && digits[0] == '0'
+	if isString || len(digits) == 0 || len(digits) > maxDigits || hasLeadingZero {
+		return 0, false
 	}
+
+	for _, d := range digits {
+		n = n*10 + uint64(d-'0')
+	}
+	return n, n >= least && n <= most
 }
 
 // decodeData decodes the base64 text s into p.decoded. It reports whether s is valid.
@@ -185,7 +133,7 @@ func (p *lineReader) decodeData(s []byte) bool {
 }
 
 func parseUnescapedKey(s []byte) (string, bool) {
-	if len(s) > jobs.MaxKeyBytes {
+	if len(s) == 0 || len(s) > jobs.MaxKeyBytes {
 		return "", false
 	}
 	for _, c := range s {
@@ -194,16 +142,6 @@ func parseUnescapedKey(s []byte) (string, bool) {
 		}
 	}
 	return string(s), true
-}
-
-func hasPrefix(b []byte, s string) bool { return len(b) >= len(s) && string(b[:len(s)]) == s }
-
-// skipSpace returns the index of the first byte at or after i that is not JSON white space.
-func skipSpace(b []byte, i int) int {
-	for i < len(b) && (b[i] == ' ' || b[i] == '\t' || b[i] == '\r' || b[i] == '\n') {
-		i++
-	}
-	return i
 }
 
 // appendReply appends the api.BatchLine of an accepted job. It encodes by hand, because BenchmarkBatch takes
