@@ -11,18 +11,19 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// This file lets "workmanager run" read the results of many program jobs in one request. A row's lseq
-// is its position in this node's commit order.
+// This file lets "workmanager run", and a client with many waits, read the results of many jobs in one request.
+// A row's lseq is its position in this node's commit order.
 
-// EndedQuery selects the ended jobs of one run.
+// EndedQuery selects the ended jobs of one run, or the ended jobs among IDs.
 type EndedQuery struct {
+	// If Run is empty and IDs is not, Owner is ignored: rows of all owners and kinds match, without their stderr.
 	Owner, Run string
 	// IDs names the jobs. Without IDs, the query returns the jobs that have changed since the cursor in the field After.
 	IDs   []jobs.ID
 	After string
 }
 
-// EndedJob is a program job that has ended, with the tail of its stderr.
+// EndedJob is a job that has ended, with the tail of its stderr.
 type EndedJob struct {
 	jobs.Row
 	Stderr []byte
@@ -40,6 +41,7 @@ WHERE rank > 0 /* not open */ AND kind IS NOT NULL
   AND EXISTS (SELECT 1 FROM tasks AS t CROSS JOIN tallies AS y ON y.id = t.tally WHERE t.n = jobs.n AND y.owner = ?1 AND y.run = ?2) AND `
 	endedSinceSQL = endedSQL + `lseq > ?3 AND lseq <= ?4 ORDER BY lseq`
 	endedByIDSQL  = endedSQL + `id IN (SELECT unhex(value) FROM json_each(?3))`
+	anyEndedSQL   = `SELECT NULL, ` + displayColumns + ` FROM jobs WHERE rank > 0 /* not open */ AND id IN (SELECT unhex(value) FROM json_each(?1))`
 )
 
 // Ended returns a page of ended jobs, which may omit some of q.IDs. Without IDs it also returns the next
@@ -54,7 +56,11 @@ func (s *Browser) Ended(ctx context.Context, q EndedQuery) (page []EndedJob, cur
 		for i, id := range q.IDs {
 			list[i] = fmt.Sprintf(`"%x"`, id[:])
 		}
-		query, args = endedByIDSQL, append(args, "["+strings.Join(list, ",")+"]")
+		query = endedByIDSQL
+		if q.Run == "" {
+			query, args = anyEndedSQL, nil
+		}
+		args = append(args, "["+strings.Join(list, ",")+"]")
 	} else {
 		first := last
 		for _, position := range slices.Backward(strings.Fields(q.After)) {

@@ -1,8 +1,8 @@
 package api
 
-// EndedQuery selects the ended jobs of one of the caller's runs.
+// EndedQuery selects ended jobs: those of one of the caller's runs, or with only IDs, any that the caller may read.
 type EndedQuery struct {
-	Run string `json:"run" validate:"required,max=255"` // as in Run.Run
+	Run string `json:"run" validate:"max=255"` // as in Run.Run
 	// IDs names the jobs. Without IDs, the response has the jobs that have ended since After.
 	IDs   []string `json:"ids,omitempty" validate:"max=1000"`
 	After string   `json:"after,omitempty" validate:"max=200"` // the previous EndedJobs.Cursor; "" means now
@@ -26,7 +26,7 @@ type EndedJobs struct {
 // MaxQueuedCount bounds EndedJobs.Queued.
 const MaxQueuedCount = 1000
 
-// EndedJob is a job with the tail of its stderr and, if it is small, its output.
+// EndedJob is a job with its output, if that is small. A job of a run also has the tail of its stderr.
 type EndedJob struct {
 	Job    Job    `json:"job"`
 	Stderr []byte `json:"stderr,omitempty"`

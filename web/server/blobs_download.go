@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -108,29 +109,58 @@ func sendFile(w http.ResponseWriter, r *http.Request, f *jobs.File) bool {
 	return flushResponse(out.rc)
 }
 
-// jobFile returns a handler that downloads a job's input, output or stderr. The argument "name" is what
+// fileOpener opens a job's input, output or stderr.
+type fileOpener func(Tasks, context.Context, jobs.ID) (jobs.File, error)
+
+// jobFile returns a handler that downloads a job's input or stderr. The argument "name" is what
 // error messages call the file.
-func (s *blobServer) jobFile(name string, open func(Tasks, context.Context, jobs.ID) (jobs.File, error)) handler {
+func (s *blobServer) jobFile(name string, open fileOpener) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		p := params{r: r}
 		id, err := p.id()
 		if err != nil {
 			return err
 		}
-		v, err := s.reader.Job(r.Context(), id, 0)
-		if err != nil {
-			return err
-		}
-		if v.Kind == "" {
-			return jobs.Errorf(jobs.CodeNoRoute, "job %s is a hash job and has no %s; GET /v1/jobs/%s returns its value", id, name, id)
-		}
-		f, err := open(s.tasks, r.Context(), id)
+
+		f, err := s.openJobFile(r, id, name, open, 0)
 		if err != nil {
 			return err
 		}
 		defer f.Body.Close() //nolint:errcheck // read-only
 		return s.transport.serveFile(w, r, &f)
 	}
+}
+
+// output serves GET /v1/jobs/{id}/output. With the header "Prefer: wait=SECONDS", it waits for the job's end.
+func (s *blobServer) output(w http.ResponseWriter, r *http.Request) error {
+	p := params{r: r}
+	id, err := p.id()
+	if err != nil {
+		return err
+	}
+
+	f, ok := s.tasks.LocalOutput(r.Context(), id)
+	if !ok {
+		seconds, _ := strconv.ParseUint(preference(r, "wait"), 10, 16) // 0 if invalid; the reader bounds the wait
+		f, err = s.openJobFile(r, id, "output", Tasks.Output, time.Duration(seconds)*time.Second)
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Body.Close() //nolint:errcheck // read-only
+	return s.transport.serveFile(w, r, &f)
+}
+
+// openJobFile waits up to wait for a job's end, and then opens one of its files.
+func (s *blobServer) openJobFile(r *http.Request, id jobs.ID, name string, open fileOpener, wait time.Duration) (jobs.File, error) {
+	v, err := awaitEnd(s.gate, s.reader, r, id, wait)
+	if err != nil {
+		return jobs.File{}, err
+	}
+	if v.Kind == "" {
+		return jobs.File{}, jobs.Errorf(jobs.CodeNoRoute, "job %s is a hash job and has no %s; GET /v1/jobs/%s returns its value", id, name, id)
+	}
+	return open(s.tasks, r.Context(), id)
 }
 
 // dropOutput serves DELETE /v1/jobs/{id}/output and returns the updated job.

@@ -38,8 +38,12 @@ func (s *browseServer) heartbeat(ctx context.Context, h api.RunHeartbeat) (api.R
 // endedPageBytes is the memory of a full api.EndedJobs, whose outputs and stderr take up to 6 MiB.
 const endedPageBytes = 16 << 20
 
-// endedJobs serves POST /v1/runs/ended, with which "workmanager run" follows many jobs at once.
+// endedJobs serves POST /v1/runs/ended, with which "workmanager run" and the clients' waits follow many jobs at once.
 func (s *browseServer) endedJobs(ctx context.Context, req api.EndedQuery) (api.EndedJobs, error) {
+	if req.Run == "" && len(req.IDs) == 0 {
+		return api.EndedJobs{}, jobs.Invalid("body", "run", "value_error.missing", "give a run, or at least one job in ids")
+	}
+
 	ids := make([]jobs.ID, len(req.IDs))
 	for i, text := range req.IDs {
 		var err error
@@ -47,9 +51,13 @@ func (s *browseServer) endedJobs(ctx context.Context, req api.EndedQuery) (api.E
 			return api.EndedJobs{}, jobs.Invalid("body", "ids", "value_error.uuid", "invalid job ID %q", jobs.Clip(text))
 		}
 	}
-	size := int64(endedPageBytes)
+
+	size, streams := int64(endedPageBytes), req.MaxOutputBytes
+	if req.Run != "" {
+		streams += jobs.MaxStderrBytes
+	}
 	if len(ids) > 0 {
-		size = min(size, int64(len(ids))*(jobItemBytes+decodedFactor*(jobs.MaxStderrBytes+req.MaxOutputBytes)))
+		size = min(size, int64(len(ids))*(jobItemBytes+decodedFactor*streams))
 	}
 	if err := reserve(ctx, 1, size); err != nil {
 		return api.EndedJobs{}, err

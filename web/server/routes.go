@@ -93,7 +93,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"GET /v1/jobs/{id}/receipt", users, lenient(), handle(a, job.receipt)},
 		{"GET /v1/jobs/{id}/explain", users, lenient(), handle(a, status.explain)},
 		{"GET /v1/jobs/{id}/input", users, lenient(), blobs.jobFile("input", Tasks.Input)},
-		{"GET /v1/jobs/{id}/output", users, lenient(), blobs.jobFile("output", Tasks.Output)},
+		{"GET /v1/jobs/{id}/output", users, lenient(), blobs.output},
 		{"DELETE /v1/jobs/{id}/output", users, strict(), handle(a, blobs.dropOutput)},
 		{"GET /v1/jobs/{id}/stderr", users, lenient(), blobs.jobFile("stderr", Tasks.Messages)},
 		{"GET /v1/jobs/{id}/logs", users, lenient("after"), handle(a, browse.jobLogs)},

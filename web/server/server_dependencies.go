@@ -158,6 +158,8 @@ type Tasks interface {
 	Input(ctx context.Context, id jobs.ID) (jobs.File, error)
 	Output(ctx context.Context, id jobs.ID) (jobs.File, error)
 	Messages(ctx context.Context, id jobs.ID) (jobs.File, error)
+	// LocalOutput opens an output that this node has and the caller may read. It never waits for the peer.
+	LocalOutput(ctx context.Context, id jobs.ID) (f jobs.File, ok bool)
 	// DropOutputs deletes the outputs of completed jobs and returns the number deleted. It is
 	// idempotent.
 	DropOutputs(ctx context.Context, ids []jobs.ID) (int, error)

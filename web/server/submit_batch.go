@@ -84,6 +84,8 @@ type batchRequest struct {
 	ttl    time.Duration
 	memory *admission.Allowance
 
+	refused wire.RefusedGroups // groups with a refused line; no lock: only ordered chunks use it, one at a time
+
 	parents     []jobs.ID   // by line, from api.HeaderParent; only with jobs=true
 	sawDiskFull atomic.Bool // a line was refused for lack of space; see closeIfDiskFull
 }
@@ -99,7 +101,6 @@ type batchStream struct {
 	isAuthorized func() bool // reports whether the caller's credentials are still valid
 	spool        *spool
 	lineMemory   *admission.Allowance // memory for a line that is longer than batchReadBytes
-	refused      wire.RefusedGroups   // groups with a refused line; no lock: only ordered chunks use it, one at a time
 
 	mu            sync.Mutex // guards the rest
 	changed       sync.Cond
@@ -123,11 +124,12 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 	req := &batchRequest{s: s, ctx: r.Context(), ack: p.ack(), key: p.key(), owner: rights.OwnerOf(r.Context()), memory: s.transport.allowanceOf(w, r)}
 	req.worker, req.ttl = p.requestedLease()
 	wantsJobs := p.flag("jobs")
+	isOrdered := p.flag("ordered") // a streamed batch always is
 	if err := p.problems.err(); err != nil {
 		return err
 	}
 	if wantsJobs {
-		return req.serveJobs(w, r)
+		return req.serveJobs(w, r, isOrdered)
 	}
 	b := &batchStream{batchRequest: req, isAuthorized: func() bool { return s.gate.StillAuthorized(r) }, rc: responseController(w)}
 	for _, kind := range []admission.Place{admission.PlaceWait, admission.PlaceBatch} {
@@ -518,23 +520,13 @@ func (b *batchStream) submit() {
 // commit makes a chunk durable and appends its replies to out.
 func (b *batchStream) commit(c *chunk, out []byte) []byte {
 	defer releaseClaims(c.claims)
-	if c.isOrdered {
-		b.rejectRestOfGroups(c)
-	}
 
 	hashOutcomes, err := b.submitChecked(len(c.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, c.jobs, b.ack) })
 	if err != nil {
 		hashOutcomes = refuseAll(len(c.jobs), err)
 	}
 
-	// Submit gets a copy of the specs, because c.release modifies c.specs.
-	programOutcomes, programErr := b.submitChecked(len(c.specs), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(c.specs), b.ack) })
-	if programErr != nil {
-		programOutcomes = refuseAll(len(c.specs), programErr)
-	}
-	if c.isOrdered {
-		b.recordRefusals(c.specs, programOutcomes)
-	}
+	programOutcomes := b.submitInOrder(c)
 	c.release()
 
 	for _, l := range c.lines {
@@ -569,6 +561,11 @@ func (b *batchRequest) appendOutcome(out []byte, line int64, o *jobs.Outcome) []
 		return appendDurabilityError(out, line, o)
 	}
 	return appendError(b.ctx, b.s.log, out, line, o.Err)
+}
+
+// submitSpecs commits program jobs. Tasks.Submit gets a copy of the specs, because chunk.release modifies them.
+func (b *batchRequest) submitSpecs(specs []jobs.TaskSpec) ([]jobs.Outcome, error) {
+	return b.submitChecked(len(specs), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(specs), b.ack) })
 }
 
 // submitChecked calls submit, which commits n jobs, and checks that it returns n outcomes. It does nothing if n is 0.

@@ -24,9 +24,9 @@ var headerBatchJobs = []string{"jobs"}
 
 // serveJobs serves POST /v1/jobs/batch?jobs=true, in which client libraries gather concurrent submissions.
 // Every process of an application sends such batches, so they do not count against the low limit on streamed
-// batches or use their large buffers: the body is read whole and committed as one chunk. The lines are
-// independent calls, so rejecting one does not reject the later lines of its group.
-func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request) error {
+// batches or use their large buffers: the body is read whole and committed as one chunk. Unless isOrdered is
+// set, the lines are independent calls, so rejecting one does not reject the later lines of its group.
+func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request, isOrdered bool) error {
 	body, err := b.s.transport.readBody(w, r, maxJobsBatchBytes)
 	if err != nil {
 		return err
@@ -45,7 +45,7 @@ func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 
-	replies := b.commitJobs(c, preferredForm(r))
+	replies := b.commitJobs(c, isOrdered, preferredForm(r))
 	if err := b.s.transport.reserveResponse(w, r, replies); err != nil {
 		return err
 	}
@@ -90,16 +90,22 @@ func (b *batchRequest) parseChunk(body []byte) (*chunk, error) {
 }
 
 // commitJobs makes a chunk durable and returns its replies. The reply to an accepted line includes the job.
-func (b *batchRequest) commitJobs(c *chunk, form replyForm) []byte {
+func (b *batchRequest) commitJobs(c *chunk, isOrdered bool, form replyForm) []byte {
 	// "hashed" has the outcomes of the hash jobs, and "submitted" those of the program jobs (c.specs).
 	hashed, err := b.submitChecked(len(c.jobs), func() ([]jobs.Outcome, error) { return b.s.queue.Enqueue(b.ctx, c.jobs, b.ack) })
 	if err != nil {
 		hashed = refuseAll(len(c.jobs), err)
 	}
-	specs := c.specs
-	submitted := b.submitEach(specs)
+
+	var submitted []jobs.Outcome
+	if isOrdered {
+		submitted = b.submitInOrder(c)
+	} else {
+		submitted = b.submitEach(c.specs)
+	}
 	b.reserveExisting(submitted, c.bytes)
 
+	specs := c.specs
 	replies := make([]byte, 0, len(c.lines)*jobReplyBytes)
 	for _, l := range c.lines {
 		var spec *jobs.TaskSpec
@@ -122,7 +128,7 @@ func (b *batchRequest) commitJobs(c *chunk, form replyForm) []byte {
 // rejects the whole list if the peer is too old, or lacks the disk space, for one spec. So a rejected list is split
 // in halves, which are submitted separately.
 func (b *batchRequest) submitEach(specs []jobs.TaskSpec) []jobs.Outcome {
-	outcomes, err := b.submitChecked(len(specs), func() ([]jobs.Outcome, error) { return b.s.tasks.Submit(b.ctx, slices.Clone(specs), b.ack) })
+	outcomes, err := b.submitSpecs(specs)
 	if err == nil {
 		return outcomes
 	}
@@ -189,20 +195,24 @@ const (
 	minimalReply
 )
 
-// preferredForm reads the preference "return" of the header Prefer, RFC 7240.
+// preferredForm reads the preference "return".
 func preferredForm(r *http.Request) replyForm {
-	for preference := range strings.SplitSeq(strings.Join(r.Header["Prefer"], ","), ",") {
-		preference, _, _ = strings.Cut(preference, ";")
-		name, value, _ := strings.Cut(preference, "=")
-		if !strings.EqualFold(strings.TrimSpace(name), "return") {
-			continue
-		}
-		if strings.Trim(value, " \t\"") == "minimal" {
-			return minimalReply
-		}
-		break // only the first one counts
+	if preference(r, "return") == "minimal" {
+		return minimalReply
 	}
 	return fullReply
+}
+
+// preference returns the first value of a preference in the header Prefer (RFC 7240), or "".
+func preference(r *http.Request, wanted string) string {
+	for item := range strings.SplitSeq(strings.Join(r.Header["Prefer"], ","), ",") {
+		item, _, _ = strings.Cut(item, ";")
+		name, value, _ := strings.Cut(item, "=")
+		if strings.EqualFold(strings.TrimSpace(name), wanted) {
+			return strings.Trim(value, " \t\"")
+		}
+	}
+	return ""
 }
 
 // fitsPartialReply reports whether a new job is a program job that a partialLine describes completely.

@@ -54,7 +54,7 @@ func (s *submitServer) runJob(w http.ResponseWriter, r *http.Request, read jobRe
 	h.Set(api.HeaderJob, id.String())
 	setDurability(h, out.Durability)
 
-	v, err := s.await(r, id, wait)
+	v, err := awaitEnd(s.gate, s.reader, r, id, wait)
 	if err != nil {
 		return err
 	}
@@ -79,15 +79,15 @@ func (s *submitServer) runJob(w http.ResponseWriter, r *http.Request, read jobRe
 	return nil
 }
 
-// await returns the job when it finishes, the wait expires or the node stops.
-func (s *submitServer) await(r *http.Request, id jobs.ID, wait time.Duration) (jobs.View, error) {
-	if wait > 0 && !s.gate.Stopping() {
-		v, err := admission.AuthorizedPoll(s.gate, r, func(ctx context.Context) (jobs.View, error) { return s.reader.Job(ctx, id, wait) })
-		if err == nil || !s.gate.Stopping() || jobs.CodeOf(err) == jobs.CodeAuth {
+// awaitEnd returns the job when it finishes, the wait expires or the node stops.
+func awaitEnd(gate *admission.Gate, reader jobFinder, r *http.Request, id jobs.ID, wait time.Duration) (jobs.View, error) {
+	if wait > 0 && !gate.Stopping() {
+		v, err := admission.AuthorizedPoll(gate, r, func(ctx context.Context) (jobs.View, error) { return reader.Job(ctx, id, wait) })
+		if err == nil || !gate.Stopping() || jobs.CodeOf(err) == jobs.CodeAuth {
 			return v, err
 		}
 	}
-	return s.reader.Job(r.Context(), id, 0)
+	return reader.Job(r.Context(), id, 0)
 }
 
 // notYetError returns the error for a job that is still open. Even a stop gives a 504: the job is stored, and after a 503 a

@@ -2,6 +2,7 @@ package browse
 
 import (
 	"context"
+	"slices"
 
 	"workmanager/jobs"
 	"workmanager/jobs/rights"
@@ -13,17 +14,21 @@ import (
 // maxPageOutputs bounds the bytes of the outputs in one api.EndedJobs.
 const maxPageOutputs = 4 << 20
 
-// Ended returns ended jobs of the caller's run, with their stderr and small outputs. ids is req.IDs, parsed.
+// Ended returns the ended jobs that req selects, with their small outputs. ids is req.IDs, parsed.
 func (b *Browser) Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) (out api.EndedJobs, err error) {
 	owner := rights.OwnerOf(ctx)
 	page, cursor, err := b.Store.Browser.Ended(ctx, store.EndedQuery{Owner: owner, Run: req.Run, IDs: ids, After: req.After})
 	if err != nil {
 		return out, err
 	}
+	page = slices.DeleteFunc(page, func(j store.EndedJob) bool { return !rights.Sees(ctx, j.Job) })
 
 	views := make([]jobs.View, len(page))
 	for i := range page {
-		views[i] = jobs.View{Job: page[i].Job, Durability: b.Commit.Durability(&page[i].Row)}
+		views[i] = jobs.View{Job: page[i].Job, Done: page[i].Job.Start().Done, Durability: b.Commit.Durability(&page[i].Row)}
+		if views[i].Rank == jobs.Completed {
+			views[i].Done = views[i].Iterations
+		}
 	}
 	if err := b.Commit.AttachTasks(ctx, views); err != nil {
 		return out, err
@@ -33,12 +38,19 @@ func (b *Browser) Ended(ctx context.Context, req api.EndedQuery, ids []jobs.ID) 
 	var size int64
 	for i, v := range views {
 		t := v.Task
-		if t == nil || req.ExceptWorker != "" && len(t.Tries) > 0 && t.Tries[len(t.Tries)-1].Worker == req.ExceptWorker {
+		if t == nil { // a hash job, or a purged one
+			if req.Run == "" {
+				out.Jobs = append(out.Jobs, api.EndedJob{Job: wire.JobOf(v)})
+			}
+			continue
+		}
+		if req.ExceptWorker != "" && len(t.Tries) > 0 && t.Tries[len(t.Tries)-1].Worker == req.ExceptWorker {
 			continue
 		}
 
 		j := api.EndedJob{Job: wire.JobOf(v), Stderr: jobs.DecodeLog(page[i].Stderr).Joined()}
-		if v.Rank == jobs.Completed && !t.Expired && t.Output.Size <= req.MaxOutputBytes && size < maxPageOutputs {
+		isSmall := t.Output.Size > 0 && t.Output.Size <= req.MaxOutputBytes
+		if v.Rank == jobs.Completed && !t.Expired && isSmall && size < maxPageOutputs {
 			size += t.Output.Size
 			// A read error is ignored here. The client gets it when it downloads the output.
 			j.Output = b.Store.Blobs.BlobHead(ctx, v.ID, t.Output, t.Output.Size)

@@ -49,6 +49,16 @@ func (b *Blobs) Output(ctx context.Context, id jobs.ID) (jobs.File, error) {
 	})
 }
 
+// LocalOutput is like Output, but looks only at this node, and does not explain a failure.
+func (b *Blobs) LocalOutput(ctx context.Context, id jobs.ID) (f jobs.File, ok bool) {
+	j, found, err := b.blobs.Job(ctx, id)
+	if err != nil || !found || j.Rank != jobs.Completed || !rights.Sees(ctx, j) {
+		return jobs.File{}, false
+	}
+	f, err = b.blobs.Output(ctx, j)
+	return f, err == nil
+}
+
 // Messages opens the stored tail of a job's stderr. v.Arriving names the node from which the job is still being
 // replicated.
 func (b *Blobs) Messages(ctx context.Context, id jobs.ID) (jobs.File, error) {
