@@ -62,7 +62,7 @@ func TestUpgrade_finishesTheWorkOfTheLastRelease(t *testing.T) {
 	}
 }
 
-// The last release has an older schema, so each node copies from its peer, as upgrading.md says.
+// The schemas are equal, so the data directories stay in place, as upgrading.md says.
 //
 // Guarantee: deployment.
 func TestUpgrade_lastReleaseFinishesTheWorkAfterARollback(t *testing.T) {
@@ -70,19 +70,11 @@ func TestUpgrade_lastReleaseFinishesTheWorkAfterARollback(t *testing.T) {
 	t.Parallel()
 	released := buildCommit(t, lastRelease)
 	p := newReleasePair(t, map[string]string{}, "--keep-inputs")
-	replicated := maps.Clone(releaseFeatures)
-	delete(replicated, "kept")
-	p.beginWork("upgraded", replicated)
+	p.beginWork("upgraded", releaseFeatures)
 
 	for _, n := range p.nodes() {
 		p.checkReplicas()
 		n.Stop()
-		old := harness.Launch(t, "the release", released, "node", "--data-dir", n.Dir, "--name", n.label, "--listen", jobstest.ReserveAddr(t))
-		if code := old.Wait(harness.DownTimeout); code == 0 || !strings.Contains(old.Log.String(), "this release knows up to 11") {
-			t.Fatalf("the release on the new database: exit code %d, %s", code, old.Log.String())
-		}
-
-		n.wipe()
 		p.startWith(n, released)
 	}
 	p.finishWork()
