@@ -21,7 +21,7 @@ type Index interface {
 	Run(context.Context) error
 	// Cancel passes the cancellation of jobs on to their runs. The caller then updates the database and calls done,
 	// which lets the import of journals continue.
-	Cancel(ctx context.Context, ids []jobs.ID, purge bool) (done func(), _ error)
+	Cancel(ctx context.Context, ids []jobs.ID, purge bool, guard store.Guard) (done func(), _ error)
 	// CancelRuns passes on the cancellation of whole runs.
 	CancelRuns(context.Context)
 	// WritePause passes the stored pauses on to the runs.
@@ -37,10 +37,12 @@ func (noIndex) Attach(_ *store.Store, _ *programjobs.Runs, _ *browse.Browser, ap
 	return api
 }
 
-func (noIndex) Run(context.Context) error                               { return nil }
-func (noIndex) Cancel(context.Context, []jobs.ID, bool) (func(), error) { return func() {}, nil }
-func (noIndex) CancelRuns(context.Context)                              {}
-func (noIndex) WritePause(context.Context) error                        { return nil }
+func (noIndex) Run(context.Context) error { return nil }
+func (noIndex) Cancel(context.Context, []jobs.ID, bool, store.Guard) (func(), error) {
+	return func() {}, nil
+}
+func (noIndex) CancelRuns(context.Context)       {}
+func (noIndex) WritePause(context.Context) error { return nil }
 
 // applyPauses applies the stored pauses to hash jobs and to local runs.
 func (n *Node) applyPauses(ctx context.Context) error {

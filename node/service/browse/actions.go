@@ -36,7 +36,8 @@ type action struct {
 	owner       string
 	commitTime  time.Duration // of the last commit; only applyPage uses it
 	lastChanged jobs.ID       // zero until a job is changed
-	state       string        // api.ActionRequest.State
+	state       string        // in which the jobs were selected, as in api.JobFilter.State; "" for any
+	isByID      bool
 
 	// Only for a reschedule: from selects the jobs by their reason for waiting, and runAt is their new start time.
 	from  jobs.Waiting
@@ -158,12 +159,13 @@ func (b *Browser) checkBehind(ctx context.Context, a *action, ids []jobs.ID, q j
 }
 
 func newAction(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (a *action, err error) {
-	a = &action{Action: api.Action{Do: req.Do, Jobs: int64(len(ids))}, owner: rights.OwnerOf(ctx), state: req.State}
+	a = &action{Action: api.Action{Do: req.Do, Jobs: int64(len(ids))}, owner: rights.OwnerOf(ctx), state: req.State, isByID: len(ids) > 0}
 	if req.Filter != nil && len(req.Filter.Names()) > 0 {
 		a.Filters = append([]string{}, req.Filter.Names()...) // nil would omit the member
 	}
 	if q.Filter != nil {
 		a.from = q.Filter.Waiting
+		a.state = cmp.Or(string(q.Filter.Waiting), string(q.State))
 	}
 	if req.RunAt != "" {
 		a.runAt, err = time.Parse(time.RFC3339Nano, req.RunAt)
@@ -338,9 +340,10 @@ func (b *Browser) applyOrHalve(ctx context.Context, a *action, ids []jobs.ID) er
 	return b.applyOrHalve(ctx, a, ids[half:])
 }
 
-// skipOtherStates skips the jobs that are not in the action's state, and returns the others.
+// skipOtherStates skips the jobs that are not in the action's state, and returns the others. Unlike stateGuard, it
+// also covers hash jobs and retries. A filter's search has already done this.
 func (b *Browser) skipOtherStates(ctx context.Context, a *action, ids []jobs.ID) ([]jobs.ID, error) {
-	if a.state == "" {
+	if a.state == "" || !a.isByID {
 		return ids, nil
 	}
 	views, err := b.existingJobs(ctx, ids)
@@ -370,6 +373,20 @@ func (a *action) checkState(v *jobs.View) error {
 	return fmt.Errorf("job %s is no longer %s", v.ID, a.state)
 }
 
+// stateGuard returns checkState for the transaction of a cancel or purge, since a job may start until then.
+func (b *Browser) stateGuard(a *action) store.Guard {
+	if a.state == "" {
+		return nil
+	}
+
+	invocations := b.Store.Browser.Invocations()
+	return func(j jobs.Job, t jobs.Task) error {
+		v := jobs.View{Job: j, Task: &t, Leased: !j.Ended() && t.Phase == jobs.Leased}
+		invocations.Show(&v)
+		return a.checkState(&v)
+	}
+}
+
 func (b *Browser) applyCommit(ctx context.Context, a *action, ids []jobs.ID) (err error) {
 	var out []jobs.Outcome
 	switch {
@@ -382,7 +399,7 @@ func (b *Browser) applyCommit(ctx context.Context, a *action, ids []jobs.ID) (er
 	case a.Do == api.DoRetry:
 		out, err = b.retry(ctx, ids)
 	default:
-		out, err = b.Queue.Cancel(ctx, ids, a.Do == api.DoPurge, jobs.AckDefault)
+		out, err = b.Queue.CancelIf(ctx, b.stateGuard(a), ids, a.Do == api.DoPurge, jobs.AckDefault)
 	}
 
 	b.mu.Lock()

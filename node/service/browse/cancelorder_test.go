@@ -24,18 +24,22 @@ import (
 // action.
 type groupModel struct {
 	*filterModel
-	afterCommit func()    // called after each commit of a cancel or purge
-	leased      []jobs.ID // by the worker, during actions
+	beforeCommit func()    // called after an action has chosen the jobs of a commit
+	afterCommit  func()    // called after each commit of a cancel or purge
+	leased       []jobs.ID // by the worker, during actions
 }
 
 func newGroupModel(t *testing.T, seed uint64) *groupModel {
 	m := &groupModel{filterModel: newFilterModel(t, rand.New(rand.NewPCG(79, seed)))}
-	m.afterCommit = m.leaseReady
+	m.beforeCommit, m.afterCommit = func() {}, m.leaseReady
 	s := m.Commit.Store
 	m.Queue = jobstest.Must(hashjobs.New(hashjobs.Config{
 		Store: s.Parts,
 		Node:  "a", Commit: m.Commit, Now: m.Commit.Now, Log: slog.New(slog.DiscardHandler),
-		BeforeCancel: func(context.Context, []jobs.ID, bool) (func(), error) { return m.afterCommit, nil },
+		BeforeCancel: func(context.Context, []jobs.ID, bool, store.Guard) (func(), error) {
+			m.beforeCommit()
+			return m.afterCommit, nil
+		},
 	}, hashjobs.InstallHooks(&store.Options{})))
 	return m
 }

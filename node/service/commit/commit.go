@@ -84,9 +84,14 @@ func RequireAck(o *jobs.Outcome, ack jobs.Ack) {
 // Update is Write for existing jobs, and calls apply for each job visible to the caller. The optional
 // function unchanged supplies the error for a job left unchanged by apply.
 func (c *Committer) Update(ctx context.Context, ids []jobs.ID, ack jobs.Ack, apply func(i int, j jobs.Job, at store.Clock) (jobs.Job, bool), unchanged func(jobs.Job) error) ([]jobs.Outcome, error) {
+	return c.UpdateIf(ctx, nil, ids, ack, apply, unchanged)
+}
+
+// UpdateIf is Update, except for the program jobs that guard refuses. guard may be nil.
+func (c *Committer) UpdateIf(ctx context.Context, guard store.Guard, ids []jobs.ID, ack jobs.Ack, apply func(i int, j jobs.Job, at store.Clock) (jobs.Job, bool), unchanged func(jobs.Job) error) ([]jobs.Outcome, error) {
 	facts, hidden := make([]store.Fact, len(ids)), make([]bool, len(ids))
 	for i, id := range ids {
-		facts[i] = store.Fact{ID: id, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
+		facts[i] = store.Fact{ID: id, Guard: guard, Apply: func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
 			if hidden[i] = !rights.Sees(ctx, j); hidden[i] {
 				return j, false
 			}

@@ -19,19 +19,24 @@ import (
 type canceller struct {
 	*deps
 	cache              *cache
-	beforeCancel       func(ctx context.Context, ids []jobs.ID, purge bool) (done func(), _ error)
+	beforeCancel       func(ctx context.Context, ids []jobs.ID, purge bool, guard store.Guard) (done func(), _ error)
 	attemptsOf         func([]jobs.ID) []uint32 // see leaser.attemptsOf
 	predatesQuarantine func(time.Time) bool     // see verify.Verifier.PredatesQuarantine
 }
 
 // Cancel cancels jobs, and with purge also erases the data. See server.Queue.
 func (c *canceller) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack jobs.Ack) ([]jobs.Outcome, error) {
+	return c.CancelIf(ctx, nil, ids, purge, ack)
+}
+
+// CancelIf is Cancel, except for the program jobs that guard refuses. guard may be nil.
+func (c *canceller) CancelIf(ctx context.Context, guard store.Guard, ids []jobs.ID, purge bool, ack jobs.Ack) ([]jobs.Outcome, error) {
 	if err := c.CheckCancel(ctx, ids, purge); err != nil {
 		return nil, err
 	}
 
 	if c.beforeCancel != nil {
-		done, err := c.beforeCancel(ctx, ids, purge)
+		done, err := c.beforeCancel(ctx, ids, purge, guard)
 		if err != nil {
 			return nil, err
 		}
@@ -39,7 +44,7 @@ func (c *canceller) Cancel(ctx context.Context, ids []jobs.ID, purge bool, ack j
 	}
 
 	before, attempts := make([]jobs.Job, len(ids)), c.attemptsOf(ids)
-	out, err := c.commit.Update(ctx, ids, ack, func(i int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
+	out, err := c.commit.UpdateIf(ctx, guard, ids, ack, func(i int, j jobs.Job, at store.Clock) (jobs.Job, bool) {
 		before[i] = j
 		j.Attempts = max(j.Attempts, attempts[i])
 		if purge {

@@ -92,8 +92,9 @@ type Config struct {
 	ComputeTiny bool
 	// Fleet returns the state to send to the peer's scheduler. It may be nil.
 	Fleet func() []byte
-	// BeforeCancel, if not nil, is called before jobs are cancelled or purged. Its result done is called afterwards.
-	BeforeCancel func(ctx context.Context, ids []jobs.ID, purge bool) (done func(), _ error)
+	// BeforeCancel, if not nil, is called before jobs are cancelled or purged. It must spare those that guard refuses.
+	// Its result done is called afterwards.
+	BeforeCancel func(ctx context.Context, ids []jobs.ID, purge bool, guard store.Guard) (done func(), _ error)
 }
 
 // New returns a queue, and binds h to it. The first steps of Run fill the window.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/store"
 	"workmanager/node/runner/journal"
 )
 
@@ -26,20 +27,21 @@ func (s jobsByRun) add(run string, id jobs.ID) {
 }
 
 // Cancel adds open jobs to the control files of their runs, and with purge erases the jobs from the
-// journals. The caller then changes the database, and calls done. No import runs in between.
-func (x *Index) Cancel(ctx context.Context, ids []jobs.ID, purge bool) (done func(), _ error) {
+// journals. It spares the jobs that guard refuses, unless that is nil. The caller then changes the database, and calls
+// done. No import runs in between.
+func (x *Index) Cancel(ctx context.Context, ids []jobs.ID, purge bool, guard store.Guard) (done func(), _ error) {
 	if err := x.lockSegments(ctx); err != nil {
 		return nil, err
 	}
-	if err := x.cancel(ctx, ids, purge); err != nil {
+	if err := x.cancel(ctx, ids, purge, guard); err != nil {
 		x.unlock()
 		return nil, err
 	}
 	return x.unlock, nil
 }
 
-func (x *Index) cancel(ctx context.Context, ids []jobs.ID, purge bool) error {
-	tasks, err := x.cfg.Store.TaskTable.Tasks(ctx, ids)
+func (x *Index) cancel(ctx context.Context, ids []jobs.ID, purge bool, guard store.Guard) error {
+	tasks, err := x.allowedTasks(ctx, ids, guard)
 	if err != nil {
 		return err
 	}
@@ -65,6 +67,25 @@ func (x *Index) cancel(ctx context.Context, ids []jobs.ID, purge bool) error {
 		return nil
 	}
 	return x.purge(ctx, all)
+}
+
+// allowedTasks returns the tasks of the jobs that guard does not refuse. guard may be nil.
+func (x *Index) allowedTasks(ctx context.Context, ids []jobs.ID, guard store.Guard) (map[jobs.ID]jobs.Task, error) {
+	tasks, err := x.cfg.Store.TaskTable.Tasks(ctx, ids)
+	if err != nil || guard == nil {
+		return tasks, err
+	}
+
+	for id, t := range tasks {
+		j, _, err := x.cfg.Store.TaskTable.Job(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if guard(j, t) != nil {
+			delete(tasks, id)
+		}
+	}
+	return tasks, nil
 }
 
 // lockSegments is like lock, but also refreshes the location of each segment.
