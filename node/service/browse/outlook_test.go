@@ -59,11 +59,12 @@ func TestRuns_jobWithProgressIsNotOverdue(t *testing.T) {
 	f.submit(2, 0)
 	f.work("w", "")
 	l := jobstest.Must(f.tasks.Dispatcher.Lease(f.alice, jobs.LeaseQuery{Kind: "gzip", Worker: "w", TTL: time.Hour}))
+	f.now = f.now.Add(time.Minute)
 	jobstest.Must(f.tasks.Dispatcher.Renew(f.alice, l.Ticket, time.Hour, 0.25))
 	if _, _, err := f.tasks.Dispatcher.RenewBatch(f.alice, []string{l.Ticket}, time.Hour); err != nil { // keeps the progress
 		t.Fatal(err)
 	}
-	f.now = f.now.Add(time.Minute)
+
 	r, k := jobstest.Must(f.Runs(f.alice, jobs.Filter{}, 10)).Runs[0], f.kind(f.alice)
 	if r.Overdue != 0 || r.LeftSeconds != 180 || k.Overdue != 0 || k.LeftSeconds != 180 {
 		t.Errorf("run %+v, kind %+v; want none overdue, and 3 minutes left", r, k)
