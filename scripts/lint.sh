@@ -124,9 +124,11 @@ fi
 say 'the Python client: ruff and mypy'
 if command -v ruff >/dev/null 2>&1; then
 	ruff check --config .ci/ruff.toml --no-cache web/clients/source/python web/clients/setup.py web/client/examples/*.py node/tests/e2e/testdata/shop.py \
-		node/tests/e2e/testdata/clients/c*.py node/tests/e2e/testdata/clients/installed node/tests/optiontest/testdata/*.py scripts/compare node/tests/e2e/testdata/monitoring
+		node/tests/e2e/testdata/clients/c*.py node/tests/e2e/testdata/clients/installed node/tests/optiontest/testdata/*.py scripts/compare node/tests/e2e/testdata/monitoring \
+		node/tests/e2e/stops/testdata
 	ruff format --config .ci/ruff.toml --no-cache --diff web/clients/source/python web/clients/setup.py web/client/examples/*.py node/tests/e2e/testdata/shop.py \
-		node/tests/e2e/testdata/clients/c*.py node/tests/e2e/testdata/clients/installed node/tests/optiontest/testdata/*.py scripts/compare node/tests/e2e/testdata/monitoring
+		node/tests/e2e/testdata/clients/c*.py node/tests/e2e/testdata/clients/installed node/tests/optiontest/testdata/*.py scripts/compare node/tests/e2e/testdata/monitoring \
+		node/tests/e2e/stops/testdata
 else
 	missing 'ruff is not installed'
 fi
@@ -169,7 +171,7 @@ say 'the JavaScript client and the typed modules of the dashboard: eslint and ts
 if [ -n "${WORKMANAGER_E2E_NPM:-}" ]; then
 	modules=$WORKMANAGER_E2E_NPM/node_modules
 	"$modules/.bin/eslint" --config .ci/eslint.config.mjs --max-warnings 0 web/clients/source/javascript node/tests/e2e/testdata/clients/c*.mjs node/tests/e2e/testdata/clients/installed \
-		node/tests/optiontest/testdata/*.mjs scripts/compare/*.mjs node/tests/e2e/testdata/monitoring/*.mjs
+		node/tests/optiontest/testdata/*.mjs scripts/compare/*.mjs node/tests/e2e/testdata/monitoring/*.mjs node/tests/e2e/stops/testdata/*.mjs
 	"$modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --skipLibCheck --target es2022 --lib es2022 --module node16 \
 		--typeRoots "$modules/@types" --types node web/clients/source/javascript/*.mjs web/clients/*.mjs scripts/compare/*.mjs
 	typed=$(grep -l '^// @ts-check' web/assets/*.js)

@@ -4,7 +4,8 @@
 // the tests here need a process that can be killed.
 //
 // Package oracle compares the runner with a shell loop and GNU parallel, and package setup tests the deployment on AWS.
-// Packages harness and netsim provide processes and a faulty network.
+// Package stops checks how each sort of worker ends a running job. Packages harness and netsim provide processes and a
+// faulty network.
 //
 // Here, the name of a file begins with its subject: service, run, deploy or docs. The harness_* files have the
 // helpers that only this package needs. The name of a test begins with its subject too, so -run Fleet selects

@@ -1,0 +1,28 @@
+// usage: node handler.mjs GRACE
+// The handler is remote.py in JavaScript.
+
+import { connect } from "node:net";
+import process from "node:process";
+import { createInterface } from "node:readline";
+
+import { Client } from "./workmanager.mjs";
+
+/** @param {import("./workmanager.mjs").Attempt} job */
+async function handle(job) {
+  const [name, ...path] = job.text().split(" ");
+  const connection = connect(path.join(" "));
+  connection.write(`${name}\n`);
+  job.signal.addEventListener("abort", () => connection.write("told\n"));
+
+  try {
+    for await (const order of createInterface(connection)) {
+      if (order === "fail") break;
+      if (order) return order;
+    }
+    throw new Error("the job's child has died");
+  } finally {
+    connection.destroy();
+  }
+}
+
+await new Client().work("job", handle, { concurrency: 3, shutdownTimeout: process.argv[2] });
