@@ -206,7 +206,7 @@ func (n *Node) authenticator() auth.Keeper {
 	return guardedKeys{n.keys, n, n.fleet.Instances() != nil}
 }
 
-// guardedKeys wraps the node's keys to keep workers from enrolling under reserved names.
+// guardedKeys wraps the node's keys to keep workers from enrolling under reserved names, and to store logouts.
 type guardedKeys struct {
 	*keys.Keys
 	n            *Node

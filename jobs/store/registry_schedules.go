@@ -11,24 +11,34 @@ import (
 // store has had none.
 func (s *Registry) RegistryVersion() int64 { return s.registryVersion.Load() }
 
-const cronRowsSQL = `
+const reservedRowsSQL = `
 SELECT j.id, a.action FROM tasks AS t CROSS JOIN jobs AS j ON j.n = t.n CROSS JOIN actions AS a ON a.n = t.n
 WHERE ` + inReadyPhase + ` AND t.kind = ?`
 
 // CronRows returns the actions of the open rows that store schedules. They are kept out of the registry's
 // snapshot, because every lease request waits while the snapshot is reread.
 func (s *Registry) CronRows(ctx context.Context) (map[jobs.ID][]byte, error) {
+	return s.readActions(ctx, jobs.CronKind, "read schedules")
+}
+
+// LimitRows returns the actions of the open rows of jobs.LimitKind, including the logouts that Limits ignores.
+func (s *Registry) LimitRows(ctx context.Context) (map[jobs.ID][]byte, error) {
+	return s.readActions(ctx, jobs.LimitKind, "read logouts")
+}
+
+// readActions returns the actions of the open rows of a reserved kind. what begins the error.
+func (s *Registry) readActions(ctx context.Context, kind, what string) (map[jobs.ID][]byte, error) {
 	actions := map[jobs.ID][]byte{}
-	err := s.eachRow(ctx, cronRowsSQL, func(row scanner) error {
+	err := s.eachRow(ctx, reservedRowsSQL, func(row scanner) error {
 		var id, action []byte
 		if err := row.Scan(&id, &action); err != nil {
 			return err
 		}
 		actions[jobs.ID(id)] = action
 		return nil
-	}, jobs.CronKind)
+	}, kind)
 	if err != nil {
-		return nil, s.readError("read schedules", err)
+		return nil, s.readError(what, err)
 	}
 	return actions, nil
 }

@@ -124,12 +124,23 @@ func (k *Keys) Session(text string) (role, name string, ok bool) {
 	return t.Role, t.Name, true
 }
 
+// SessionInfo identifies a session of the dashboard. It has nothing secret.
+type SessionInfo struct {
+	ID    string
+	Token string // the ID of the token that has logged in
+	Ends  time.Time
+}
+
+// DescribeSession decodes a session that is signed and has not expired, even after its logout.
+func (k *Keys) DescribeSession(text string) (_ SessionInfo, ok bool) {
+	c, ok := k.verifyKind(kindSession, text)
+	return SessionInfo{ID: c.Nonce, Token: c.Token, Ends: time.Unix(c.Ends, 0).UTC()}, ok
+}
+
 // maxLoggedOut bounds the number of logged-out sessions that are remembered, at 100 bytes each.
 const maxLoggedOut = 10_000
 
-// Logout invalidates a session at this node, until the node restarts. Sessions are signed rather than
-// replicated, so the peer still accepts this one, but the browser has deleted its cookie and no longer sends
-// it.
+// Logout invalidates a session in memory, which works even if the node cannot store the logout.
 func (k *Keys) Logout(text string) {
 	c, ok := k.verifyKind(kindSession, text)
 	if !ok {

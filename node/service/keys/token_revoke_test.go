@@ -17,7 +17,6 @@ func TestLogout(t *testing.T) {
 	dir, made := cluster(t)
 	now := testNow
 	k, _ := open(t, filepath.Join(dir, "a"), &now)
-	kb, _ := open(t, filepath.Join(dir, "b"), &now)
 	one, _, _ := k.Login(made.Tokens[Operator])
 	two, _, _ := k.Login(made.Tokens[Operator])
 	good := func(k *Keys, text string) bool { _, _, ok := k.Session(text); return ok }
@@ -31,9 +30,6 @@ func TestLogout(t *testing.T) {
 	k.Logout(one)
 	if good(k, one) || !good(k, two) {
 		t.Errorf("after the logout: %v, its sibling %v; want false, true", good(k, one), good(k, two))
-	}
-	if !good(kb, one) {
-		t.Error("the other node has heard of it: then the words on this in security.md are wrong")
 	}
 	if _, _, ok := k.Identify(cred); !ok {
 		t.Error("the worker's credential has ended too")

@@ -68,6 +68,7 @@
 //	registrar_programs.go          adds and removes registered programs
 //	registrar_pause.go             pauses and resumes kinds
 //	registrar_limits.go            sets the limit of a kind
+//	registrar_logouts.go           stores the logouts of the dashboard
 //
 // [Runs] tracks the live processes of "workmanager run":
 //

@@ -3,6 +3,7 @@ package programjobs
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"workmanager/jobs"
@@ -13,8 +14,8 @@ import (
 // submitFunc is Dispatcher.Submit.
 type submitFunc func(ctx context.Context, batch []jobs.TaskSpec, ack jobs.Ack) ([]jobs.Outcome, error)
 
-// Registrar changes the registered programs, the pauses and the limits. Each is stored and replicated as a
-// job row. A Registrar is safe for concurrent use.
+// Registrar changes the registered programs, the pauses, the limits and the logouts. Each is stored and
+// replicated as a job row. A Registrar is safe for concurrent use.
 type Registrar struct {
 	catalog  *Catalog
 	submit   submitFunc
@@ -25,6 +26,9 @@ type Registrar struct {
 	now      func() time.Time
 
 	changeMu sync.Mutex // serializes AddProgram, SetPause and SetLimit
+
+	logoutLock chan struct{} // holds a value to serialize AddLogout, which must not delay an operator's changes
+	logouts    atomic.Pointer[logoutTable]
 }
 
 func newRegistrar(cfg *Config, catalog *Catalog, submit submitFunc) *Registrar {
@@ -36,10 +40,12 @@ func newRegistrar(cfg *Config, catalog *Catalog, submit submitFunc) *Registrar {
 		commit:   cfg.Commit,
 		onPause:  cfg.OnPause,
 		now:      cfg.Now,
+
+		logoutLock: make(chan struct{}, 1),
 	}
 }
 
-// withdraw cancels the rows of programs, pauses, limits or schedules. It returns the durability of the last
+// withdraw cancels the rows of programs, pauses, limits, logouts or schedules. It returns the durability of the last
 // cancellation.
 func (r *Registrar) withdraw(ctx context.Context, ids []jobs.ID) (jobs.Durability, error) {
 	var facts []store.Fact

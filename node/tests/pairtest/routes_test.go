@@ -48,7 +48,7 @@ var otherRoutes = map[string]string{
 	"PUT /v1/run/{kind}":          "works: a submit that waits for its job",
 	"POST /v1/runs/logs":          "works: relays a log in memory",
 	"POST /login":                 "works: reads no row",
-	"POST /logout":                "works: reads no row",
+	"POST /logout":                "works: adds a row",
 	"POST /worker/enrol":          "works: reads no row",
 	"POST /worker/enrol/instance": "works: reads no row",
 }

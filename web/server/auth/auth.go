@@ -25,7 +25,7 @@ type Keeper interface {
 	Session(text string) (role, name string, ok bool)
 	// Login exchanges a token for a dashboard session.
 	Login(token string) (session string, expires time.Time, ok bool)
-	// Logout ends a session on this node.
+	// Logout ends a session.
 	Logout(session string)
 	// Enrol exchanges an enrolment token, which only admits workers, for the named worker's credential.
 	Enrol(token, worker string) (credential string, expires time.Time, ok bool)
