@@ -183,7 +183,7 @@ func TestJobs(t *testing.T) {
 		post(body).refused(t, 400, jobs.CodeMalformed, "not a JSON object")
 	}
 	post(`{"data":"QQ==","iterations":5,"key":"a"}`, "Idempotency-Key: b").refused(t, 422, jobs.CodeInvalid, "key: differs")
-	s.do("POST", "/v1/jobs", strings.NewReader(`{"data":"QQ==","iterations":5}`), "Content-Type: application/x-www-form-urlencoded").refused(t, 422, jobs.CodeInvalid, "iterations: field required", "application/json")
+	s.do("POST", "/v1/jobs", strings.NewReader(`{"data":"QQ==","iterations":5}`), "Content-Type: application/x-www-form-urlencoded").refused(t, 422, jobs.CodeInvalid, "without its media type", "application/json")
 }
 
 func TestJobs_wait_returns_at_the_end(t *testing.T) {

@@ -28,17 +28,53 @@ func TestEnqueue_formSuppliesIterations(t *testing.T) {
 	s.do("PUT", "/enqueue", strings.NewReader("data=hello"), "Content-Type: "+urlencoded).refused(t, 422, jobs.CodeInvalid, "(2^53); give it in the query")
 }
 
+func TestSubmit_refusesAHashJobInJSONWithoutItsMediaType(t *testing.T) {
+	t.Parallel()
+	s := startNode(t)
+	long := strings.Repeat("QUJD", 50_000)
+	for _, contentType := range []string{urlencoded, "text/plain", ""} {
+		send := func(request, body string) answer {
+			method, target, _ := strings.Cut(request, " ")
+			return s.do(method, target, strings.NewReader(body), "Content-Type: "+contentType)
+		}
+
+		for _, body := range []string{
+			`{"data":"hello"}`, `{"data": "hello, \"world\""}` + "\n", "\uFEFF {\n \"iterations\": 1,\n \"data\": \"aGk=\"\n}",
+			`{"data":"` + long + `"}`, `{"data":"` + long + `","priority":1,"checkpoints":2}`,
+		} {
+			for _, request := range []string{"PUT /enqueue?iterations=1", "POST /v1/jobs?iterations=1"} {
+				send(request, body).refused(t, 422, jobs.CodeInvalid, "Content-Type: application/json")
+			}
+			send("PUT /enqueue?kind=k", body).id(t) // it may be a program's input
+
+			declared := s.do("PUT", "/enqueue?iterations=1", strings.NewReader(body), "Content-Type: application/octet-stream")
+			if s.value(declared.id(t)) != valueOf(body) {
+				t.Errorf("%.40s as raw bytes: the body was not hashed", body)
+			}
+		}
+
+		for _, body := range []string{
+			`{"data":"` + long + `","id":7}`, `{"data":"` + long, `{"data":"aGk="}{"data":"aGk="}`, `{"id":7,"data":"aGk="}`,
+			`{"data":["aGk="]}`, `{"data":{"data":"aGk="}}`, `{"data":7}`, `{"iterations":1}`, `{}`, `[{"data":"aGk="}]`,
+		} {
+			if got := s.value(send("PUT /enqueue?iterations=1", body).id(t)); got != valueOf(body) {
+				t.Errorf("%.40s as %q: the body was not hashed", body, contentType)
+			}
+		}
+	}
+}
+
 func TestSubmit_warnsOfMisreadBody(t *testing.T) {
 	t.Parallel()
 	s := startNode(t)
-	const envelope = `{"data":"aGk="}`
+	const envelope, document = `{"data":"aGk="}`, `{"data":"aGk=","id":7}`
 	for _, c := range []struct{ contentType, body, data, warning string }{
-		{urlencoded, envelope, envelope, "Content-Type: application/json"},
-		{"text/plain", "{\n \"iterations\": 1,\n \"data\": \"aGk=\"\n}", "", "Content-Type: application/json"},
+		{urlencoded, document, document, "Content-Type: application/json"},
+		{"text/plain", "{\n \"key\": \"k\",\n \"data\": \"aGk=\"\n}", "", "Content-Type: application/json"},
 		{urlencoded, "x=1&data=2", "x=1&data=2", "data as the first field"},
 		{"application/json", envelope, "hi", ""},
 		{"application/octet-stream", envelope, envelope, ""},
-		{urlencoded, `{"data":"not base64!"}`, "", ""},
+		{urlencoded, `{"data":"not base64!","id":7}`, "", ""},
 		{urlencoded, "data=hi", "hi", ""},
 	} {
 		for _, target := range []string{"/enqueue?iterations=1", "/enqueue?kind=k"} {

@@ -156,6 +156,7 @@ func (s *submitServer) readJSONJob(w http.ResponseWriter, r *http.Request, f upl
 	if sub.isProgram {
 		sub.Action.Kind = cmp.Or(sub.Action.Kind, kind)
 		p.readProgramOptions(&sub, m.found)
+		p.mergeHeaders(&sub)
 		err := cmp.Or(m.storeErr, p.problems.err())
 		isEnvelope := m.found["kind"] // a body with "kind" describes a job; one without may be meant as the input
 		if !isEnvelope || len(m.unknown) > 0 {

@@ -128,6 +128,8 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 	if err := p.problems.err(); err != nil {
 		return err
 	}
+	warnOfIgnoredHeaders(w, r, "give each line the member headers")
+
 	if wantsJobs {
 		return req.serveJobs(w, r, isOrdered)
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"maps"
 	"net/http"
 	"net/url"
 	"strings"
@@ -37,23 +38,27 @@ func setHeaders(s *submission, v value) error {
 	return jobs.CheckHeaders(v.location(), s.Headers)
 }
 
-// readJobHeaders reads a job's headers from the request header api.HeaderHeaders. As in JSON, the last value of a
-// repeated name wins.
-func readJobHeaders(r *http.Request) (map[string]string, error) {
-	lines := r.Header[api.HeaderHeaders]
+// mergeHeaders adds the request header api.HeaderHeaders to a program job's headers. Those from the body take precedence.
+// As in JSON, the last value of a repeated name wins.
+func (p *params) mergeHeaders(sub *submission) {
+	lines := p.r.Header[api.HeaderHeaders]
 	if len(lines) == 0 {
-		return nil, nil
+		return
 	}
 	form, err := url.ParseQuery(strings.Join(lines, "&"))
 	if err != nil {
-		return nil, jobs.Invalid("header", "headers", "value_error.str", "%s is not form-encoded; example: request-id=7f3a&note=a%%3Bb", api.HeaderHeaders)
+		p.problems.add(jobs.Invalid("header", "headers", "value_error.str", "%s is not form-encoded; example: request-id=7f3a&note=a%%3Bb", api.HeaderHeaders))
+		return
 	}
+
 	headers := make(map[string]string, len(form))
 	for name, values := range form {
 		// A substring would keep the whole request header in memory.
 		headers[strings.Clone(name)] = strings.Clone(values[len(values)-1])
 	}
-	return headers, jobs.CheckHeaders("header", headers)
+	maps.Copy(headers, sub.Headers)
+	sub.Headers = headers
+	p.problems.add(jobs.CheckHeaders("header", headers))
 }
 
 // reportHeaders reports, in the response to a single job, whether its headers were stored.
@@ -61,8 +66,15 @@ func (s *submitServer) reportHeaders(w http.ResponseWriter, r *http.Request, sub
 	switch {
 	case len(sub.Headers) > 0:
 		s.setHeadersStored(w.Header())
-	case r.Header.Get(api.HeaderHeaders) != "":
-		warn(w, api.HeaderHeaders+" was ignored; send it to POST /v1/kinds/{kind}/jobs, or give a JSON job the member headers")
+	case !sub.isProgram:
+		warnOfIgnoredHeaders(w, r, "a hash job has no headers")
+	}
+}
+
+// warnOfIgnoredHeaders adds a warning with the given reason, if the request has api.HeaderHeaders.
+func warnOfIgnoredHeaders(w http.ResponseWriter, r *http.Request, reason string) {
+	if r.Header.Get(api.HeaderHeaders) != "" {
+		warn(w, api.HeaderHeaders+" was ignored; "+reason)
 	}
 }
 

@@ -53,17 +53,22 @@ func TestJobHeaders_reachTheLeaseFromEveryRoute(t *testing.T) {
 		}
 		form := []string{api.HeaderHeaders, formEncoded(want)}
 		for _, c := range []struct {
-			path, body string
-			header     []string
+			method, path, body string
+			header             []string
 		}{
-			{"/v1/kinds/prog/jobs", "", form},
-			{"/v1/kinds/prog/run?wait=0", "", form},
-			{"/v1/jobs", string(job), []string{"Content-Type", "application/json"}},
-			{"/v1/jobs/raw", string(job) + "\n", nil},
-			{"/v1/jobs/batch", string(job) + "\n", nil},
-			{"/v1/jobs/batch?jobs=true", string(job) + "\n", nil},
+			{"POST", "/v1/kinds/prog/jobs", "", form},
+			{"POST", "/v1/kinds/prog/run?wait=0", "", form},
+			{"PUT", "/enqueue?kind=prog", "in", form},
+			{"PUT", "/v1/run/prog?wait=0", "in", form},
+			{"POST", "/v1/jobs?kind=prog", "in", form},
+			{"POST", "/v1/jobs", `{"kind":"prog"}`, append([]string{"Content-Type", "application/json"}, form...)},
+			{"POST", "/v1/jobs/raw", `{"kind":"prog"}` + "\n", form},
+			{"POST", "/v1/jobs", string(job), []string{"Content-Type", "application/json"}},
+			{"POST", "/v1/jobs/raw", string(job) + "\n", nil},
+			{"POST", "/v1/jobs/batch", string(job) + "\n", nil},
+			{"POST", "/v1/jobs/batch?jobs=true", string(job) + "\n", nil},
 		} {
-			status, head, body := o.ask("alice", "POST", c.path, c.body, c.header...)
+			status, head, body := o.ask("alice", c.method, c.path, c.body, c.header...)
 			if head.Get(api.HeaderHeadersStored) != "true" {
 				t.Fatalf("%s: %d %v %s", c.path, status, head, body)
 			}
@@ -109,6 +114,7 @@ func TestJobHeaders_invalidAreRefusedWithoutQuotingAValue(t *testing.T) {
 	tooLong := privateValue + strings.Repeat("x", jobs.MaxHeadersBytes-len(privateValue))
 	for _, form := range []string{"=V", "a=V%zz", "a=V;b=c", "a=V%ff", "%ff=V", "a=" + tooLong} {
 		check("POST", "/v1/kinds/k/jobs", "", api.HeaderHeaders, strings.Replace(form, "V", privateValue, 1))
+		check("PUT", "/enqueue?kind=k", "", api.HeaderHeaders, strings.Replace(form, "V", privateValue, 1))
 	}
 	isJSON := []string{"Content-Type", "application/json"}
 	for _, member := range []string{`"V"`, `["V"]`, `{"":"V"}`, `{"a":1}`, `{"a":null}`, `{"a":["V"]}`, "{\"a\":\"V\xff\"}", `{"a":"` + tooLong + `"}`} {
@@ -117,17 +123,30 @@ func TestJobHeaders_invalidAreRefusedWithoutQuotingAValue(t *testing.T) {
 	check("POST", "/v1/jobs", `{"data":"aGk=","iterations":5,"headers":{"a":"b"}}`, isJSON...)
 	check("PUT", "/v1/schedules/s", `{"cron":"@daily","kind":"k","headers":{"a":"b"}}`, isJSON...)
 	check("POST", "/v1/kinds/k/jobs?headers=a", "")
+	half := tooLong[:jobs.MaxHeadersBytes/2]
+	check("POST", "/v1/jobs/raw", `{"kind":"k","headers":{"a":"`+half+`"}}`+"\n", api.HeaderHeaders, "b="+half)
 	if status, body := o.do("alice", "POST", "/v1/work/k", ""); status != http.StatusNoContent {
 		t.Errorf("a refused job was stored: %d %s", status, body)
 	}
 }
 
-func TestJobHeaders_atAnotherRouteCauseAWarning(t *testing.T) {
+func TestJobHeaders_ofTheBodyAndTheRequestAreMerged(t *testing.T) {
 	t.Parallel()
 	o := startOwners(t, node.ClientsOwn)
-	head, _ := o.must("alice", "PUT", "/enqueue?kind=k", "in", api.HeaderHeaders, "a=b")
-	if !strings.Contains(head.Get(api.HeaderWarning), api.HeaderHeaders+" was ignored") || head.Get(api.HeaderHeadersStored) != "" {
-		t.Errorf("the response has %v", head)
+	o.must("alice", "POST", "/v1/jobs", `{"kind":"k","headers":{"a":"body","b":"body"}}`, "Content-Type", "application/json", api.HeaderHeaders, "b=request&c=request")
+	if got, want := o.leaseOne("alice", "k").Headers, (map[string]string{"a": "body", "b": "body", "c": "request"}); !maps.Equal(got, want) {
+		t.Errorf("the lease has %v, want %v", got, want)
+	}
+}
+
+func TestJobHeaders_ofAHashJobOrABatchCauseAWarning(t *testing.T) {
+	t.Parallel()
+	o := startOwners(t, node.ClientsOwn)
+	for _, c := range [][3]string{{"PUT", "/enqueue?iterations=1", "in"}, {"POST", "/v1/jobs/batch", `{"kind":"k"}` + "\n"}} {
+		head, _ := o.must("alice", c[0], c[1], c[2], api.HeaderHeaders, "a=b")
+		if !strings.Contains(head.Get(api.HeaderWarning), api.HeaderHeaders+" was ignored") {
+			t.Errorf("%s: the response has %v", c[1], head)
+		}
 	}
 }
 

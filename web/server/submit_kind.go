@@ -23,12 +23,10 @@ func (s *submitServer) submitToKind(w http.ResponseWriter, r *http.Request) erro
 	return s.commitSubmission(w, r, &sub)
 }
 
-// readKindJob is like readProgramJob, but never parses the body, and also reads the job's headers.
+// readKindJob is like readProgramJob, but never parses the body.
 func (s *submitServer) readKindJob(w http.ResponseWriter, r *http.Request, kind string) (sub submission, err error) {
 	p := params{r: r}
 	p.problems.add(jobs.CheckKind("path", kind))
-	sub.Headers, err = readJobHeaders(r)
-	p.problems.add(err)
 	if err := s.readProgramQuery(&p, &sub, kind); err != nil {
 		return sub, err
 	}

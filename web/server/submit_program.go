@@ -139,6 +139,7 @@ func (s *submitServer) readProgramQuery(p *params, sub *submission, kind string)
 	sub.Action.Kind = kind
 	p.readCombinedOptions(sub)
 	p.mergeKey(sub, p.key())
+	p.mergeHeaders(sub)
 	sub.ack = p.ack()
 	sub.Retries = jobs.DefaultRetries
 	p.readProgramOptions(sub, nil)

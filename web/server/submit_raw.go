@@ -34,8 +34,10 @@ func (s *submitServer) submitRaw(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	sub.ack = ack
-	if p.mergeKey(&sub, key); p.problems.err() != nil {
-		return p.problems.err()
+	p.mergeKey(&sub, key)
+	p.mergeHeaders(&sub)
+	if err := p.problems.err(); err != nil {
+		return err
 	}
 	if _, err := sub.Action.Encode(); err != nil { // reject an invalid job before its input is stored
 		return err

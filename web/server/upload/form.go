@@ -121,7 +121,10 @@ func (b *Body) ReadData(f Form, d *Data) error {
 			}
 			return err
 		}
-		return b.copyToDecoder(buf, 0, rawData{d})
+		if f.isDeclaredRaw {
+			return b.copyToDecoder(buf, 0, rawData{d})
+		}
+		return b.readUndeclared(d, buf, 0)
 	})
 }
 
@@ -176,7 +179,7 @@ func (b *Body) readURLEncoded(d *Data, buf []byte) error {
 		return b.copyToDecoder(buf, n, &urlForm{d: d, strict: true})
 	}
 	b.rawFallback = true
-	return b.copyToDecoder(buf, n, rawData{d})
+	return b.readUndeclared(d, buf, n)
 }
 
 // copyToDecoder copies the body to dec through buf, whose first n bytes were already read.

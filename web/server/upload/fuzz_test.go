@@ -59,6 +59,8 @@ func wantForm(contentType string, body []byte) (data []byte, ok bool) {
 			return nil, false
 		}
 		return wantBase64(m["data"])
+	case "application/octet-stream":
+		return body, len(body) > 0
 	case "application/x-www-form-urlencoded":
 		if !bytes.HasPrefix(body, []byte("data=")) && !onlyDataAndParameters(string(body)) {
 			break
@@ -71,7 +73,19 @@ func wantForm(contentType string, body []byte) (data []byte, ok bool) {
 		last := all[len(all)-1]
 		return []byte(last), last != ""
 	}
-	return body, len(body) > 0
+	return body, len(body) > 0 && !isEnvelope(body)
+}
+
+// isEnvelope reports whether a body is only the JSON form of a hash job.
+func isEnvelope(body []byte) bool {
+	var m map[string]json.RawMessage
+	if json.Unmarshal(bytes.TrimPrefix(body, []byte(upload.ByteOrderMark)), &m) != nil {
+		return false
+	}
+	for _, name := range []string{"iterations", "priority", "checkpoints"} {
+		delete(m, name)
+	}
+	return len(m) == 1 && bytes.HasPrefix(m["data"], []byte(`"`))
 }
 
 func onlyDataAndParameters(body string) (hasData bool) {

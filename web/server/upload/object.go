@@ -19,6 +19,8 @@ type Object struct {
 	selects  func(name []byte) bool
 	onMember func(name string, raw []byte)
 
+	isDataString bool // the last member "data" is a string
+
 	state    jsonState
 	stack    []byte // the open brackets: { or [
 	inKey    bool   // the string being read is a member's name
@@ -357,7 +359,8 @@ func (o *Object) scanStructure(b byte) {
 func (o *Object) beginValue(b byte) {
 	if o.member == memberData && len(o.stack) == 1 {
 		o.data.begin()
-		if b != '"' {
+		o.isDataString = b == '"'
+		if !o.isDataString {
 			o.data.reject()
 		}
 	}
