@@ -86,15 +86,6 @@ type SlotJob struct {
 // IsReplaced reports whether the job was cancelled because it was still waiting at a later slot.
 func (j *SlotJob) IsReplaced() bool { return j.Rank == jobs.Cancelled && j.Task.Replaced }
 
-// ApplyDefaults sets the options that the schedule omits to those that its next job would get.
-func (s *Status) ApplyDefaults(d jobs.KindDefaults) {
-	spec := s.ManualJob(jobs.ID{})
-	d.Apply(&spec)
-	s.Retries = spec.Retries
-	s.Timeout = spec.Needs.Timeout
-	s.MaxBackoff = spec.MaxBackoff
-}
-
 // IsFailing reports whether the latest slot has no job, or the newest job that ended has failed or was replaced.
 func (s *Status) IsFailing() bool {
 	if s.Problem != "" {

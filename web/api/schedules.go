@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"cmp"
+	"encoding/json"
+	"time"
+)
 
 // ScheduleSpec is the body of PUT /v1/schedules/{name}: when to submit a job, and the job.
 type ScheduleSpec struct {
@@ -9,7 +13,7 @@ type ScheduleSpec struct {
 	CatchUp string `json:"catch_up,omitempty"` // how late a missed scheduled time (slot) may still run; defaults to "24h"
 	Overlap bool   `json:"overlap,omitempty"`  // a job does not wait for the previous slot's job
 
-	// The remaining fields are as in SubmitJob.
+	// The remaining fields are as in SubmitJob. An omitted option gets the kind's default, and a negative Timeout means none.
 	Kind       string   `json:"kind"`
 	Data       []byte   `json:"data,omitempty"` // the input, at most 4 KiB
 	Args       []string `json:"args,omitempty"`
@@ -32,6 +36,33 @@ type Schedule struct {
 	Last      *ScheduleSlot `json:"last,omitempty"`       // the newest slot whose job is stored
 	LastEnded *ScheduleSlot `json:"last_ended,omitempty"` // the newest slot whose job has ended, if Last's has not
 	Warnings  []string      `json:"warnings,omitempty"`   // likely mistakes in Cron and Zone; only in the response to PUT
+}
+
+// scheduleFields is a Schedule without its methods.
+type scheduleFields Schedule
+
+// scheduleJSON is a Schedule in which an omitted timeout differs from 0. Its Timeout hides the embedded one.
+type scheduleJSON struct {
+	*scheduleFields
+	Timeout *float64 `json:"timeout,omitempty"`
+}
+
+// MarshalJSON encodes a negative Timeout as 0, which in the API means none.
+func (s Schedule) MarshalJSON() ([]byte, error) {
+	if s.Timeout < 0 {
+		return json.Marshal(scheduleJSON{(*scheduleFields)(&s), new(0.0)})
+	}
+	return json.Marshal(scheduleFields(s))
+}
+
+// UnmarshalJSON decodes a timeout of 0 as -1, so that the ScheduleSpec can be set again without a change.
+func (s *Schedule) UnmarshalJSON(text []byte) error {
+	decoded := scheduleJSON{scheduleFields: (*scheduleFields)(s)}
+	if err := json.Unmarshal(text, &decoded); err != nil || decoded.Timeout == nil {
+		return err
+	}
+	s.Timeout = cmp.Or(*decoded.Timeout, -1)
+	return nil
 }
 
 // ScheduleSlot is a scheduled time, and the outcome of its job.

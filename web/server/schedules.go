@@ -311,10 +311,16 @@ func scheduleOf(s *cron.Status) api.Schedule {
 		Name: s.Name, Owner: s.Owner, Next: append([]time.Time{}, s.Next...), ChangedAt: s.ChangedAt, Error: s.Problem,
 		ScheduleSpec: api.ScheduleSpec{
 			Cron: s.Cron, Zone: s.Zone, CatchUp: shortDuration(s.CatchUp), Overlap: s.Overlap,
-			Kind: s.Kind, Data: s.Input, Label: s.Label, Priority: s.Priority, Retries: &s.Retries, Timeout: s.Timeout.Seconds(),
+			Kind: s.Kind, Data: s.Input, Label: s.Label, Priority: s.Priority, Timeout: s.Timeout.Seconds(),
 		},
 	}
 
+	if !s.OmitsRetries {
+		out.Retries = &s.Retries
+	}
+	if s.HasNoTimeout {
+		out.Timeout = -1
+	}
 	for _, arg := range s.Args {
 		out.Args = append(out.Args, string(arg))
 	}

@@ -3,6 +3,7 @@ package server_test
 import (
 	"encoding/base64"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -98,7 +99,7 @@ func TestSchedule_invalidRequestNamesTheFieldAndStoresNothing(t *testing.T) {
 	check("x", `{"kind":"k"}`, "cron")
 	check("x", `{"cron":"@daily"}`, "kind")
 	for _, member := range []string{
-		`"cron":"0 0 30 2 *"`, `"cron":5`, `"cron":""`, `"zone":"Local"`, `"zone":"Mars/Olympus"`, `"catch_up":"-1h"`, `"overlap":"yes"`,
+		`"cron":"0 0 30 2 *"`, `"cron":"0 9 ? * 2-6"`, `"cron":5`, `"cron":""`, `"zone":"Local"`, `"zone":"Mars/Olympus"`, `"catch_up":"-1h"`, `"overlap":"yes"`,
 		`"kind":"#cron"`, `"priority":10`, `"retries":101`, `"timeout":-1`, `"max_backoff":"2d"`, `"delay":"1h"`, `"group":"g"`,
 		`"data":"?"`, `"data":"` + base64.StdEncoding.EncodeToString(make([]byte, 4097)) + `"`,
 		`"args":["\u0000"]`, `"args":[{"base64":"/w=="}]`, `"args":["` + strings.Repeat("x", 5000) + `"]`,
@@ -107,6 +108,23 @@ func TestSchedule_invalidRequestNamesTheFieldAndStoresNothing(t *testing.T) {
 	}
 	if body := s.mustDo("GET /v1/schedules", "").body; !strings.Contains(body, `"schedules":[]`) {
 		t.Errorf("stored: %s", body)
+	}
+}
+
+func TestSchedule_showsOnlyTheOptionsThatWereGiven(t *testing.T) {
+	s := startNode(t)
+	s.mustDo("PUT /v1/kinds/k/limit", `{"default_retries":7,"default_timeout":90,"default_max_backoff":"10m"}`)
+	for _, options := range []string{``, `,"retries":0`, `,"timeout":0`, `,"retries":2,"timeout":90,"max_backoff":"10m"`} {
+		spec := `{"cron":"@yearly","zone":"UTC","catch_up":"24h","kind":"k"` + options
+		set := s.mustDo("PUT /v1/schedules/s", spec+"}")
+		for _, a := range []answer{set, s.mustDo("GET /v1/schedules/s", ""), s.mustDo("GET /v1/schedules", "")} {
+			for _, name := range []string{"retries", "timeout", "max_backoff"} {
+				member := regexp.MustCompile(`"` + name + `":[^,}]*`)
+				if got, want := member.FindString(a.body), member.FindString(spec); got != want {
+					t.Errorf("got %q, want %q: %s", got, want, a.body)
+				}
+			}
+		}
 	}
 }
 

@@ -293,6 +293,12 @@ func (c *Cron) Set(ctx context.Context, owner, name string, spec cron.Spec) (sta
 	}
 
 	old := known.newest()
+	if isNewExpression := !isActive(old) || old.Cron != spec.Cron; isNewExpression {
+		if err := cron.CheckWeekdays(spec.Cron); err != nil {
+			return status, d, err
+		}
+	}
+
 	switch {
 	case !isActive(old):
 		if err := c.checkCanAdd(ctx, known.table, owner); err != nil {

@@ -19,15 +19,9 @@ const (
 
 // status returns the status of a schedule, with the jobs of its latest slots.
 func (c *Cron) status(ctx context.Context, e *cronEntry) (cron.Status, error) {
-	settings, err := c.catalog.LimitSettings(ctx)
-	if err != nil {
-		return cron.Status{}, err
-	}
-
 	now := c.now()
 	s := e.status(now)
-	s.ApplyDefaults(jobs.DefaultsOf(settings, s.Kind))
-	err = c.addJobsByCalendar(ctx, &s, e.calendar, now)
+	err := c.addJobsByCalendar(ctx, &s, e.calendar, now)
 	if err == nil && s.LastEnded == nil {
 		err = c.addJobsByName(ctx, &s)
 	}

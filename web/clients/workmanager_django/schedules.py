@@ -83,9 +83,11 @@ def parse_entry(name: str, members: Any) -> Entry:
         }
     except (ImportError, InvalidTask, TypeError, ValueError) as error:
         raise InvalidSchedule(name, error) from error
-    entry = Entry(name, backend, arguments)
-    entry.apply(workmanager.FakeClient())
-    return entry
+
+    # Only a node can judge numeric weekdays after a "?", which it accepts if it has the schedule already.
+    lenient = {**arguments, "cron": members["cron"].replace("?", "*")}
+    Entry(name, backend, lenient).apply(workmanager.FakeClient())
+    return Entry(name, backend, arguments)
 
 
 def check_settings(**kwargs: object) -> list[checks.CheckMessage]:

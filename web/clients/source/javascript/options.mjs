@@ -328,6 +328,9 @@ export function checkSchedule(name, spec) {
   if (!CRON_SHAPE.test(String(spec.cron).trim())) {
     throw invalid(`cron: ${inspect(spec.cron)} is not five fields or a shorthand such as @daily; example: "30 2 * * *"`);
   }
+  if (hasAmbiguousWeekdays(String(spec.cron))) {
+    throw invalid(`cron: Quartz and EventBridge number the weekdays of ${inspect(spec.cron)} differently; write their names`);
+  }
   if (!/^[A-Z][\w+-]*(\/[\w+-]+)*$/.test(spec.zone || "UTC") || spec.zone === "Local") {
     throw invalid(`zone: ${inspect(spec.zone)} is not an IANA time zone; example: Europe/Berlin`);
   }
@@ -341,6 +344,16 @@ export function checkSchedule(name, spec) {
   if (!Array.isArray(args) || args.some((arg) => typeof arg !== "string")) throw invalid("args: is not a list of strings");
   checkSize("args", `${args.join(" ")} `, MAX_SCHEDULE_BYTES);
   checkSize("data", Buffer.from(spec.data, "base64"), MAX_SCHEDULE_BYTES);
+}
+
+/**
+ * Reports whether an expression may count the days of the week from 1 for Sunday.
+ * @param {string} cron
+ */
+function hasAmbiguousWeekdays(cron) {
+  const [, , dayOfMonth, , weekdays = ""] = cron.trim().split(/\s+/);
+  const days = weekdays.match(/(?<![/\d])\d+/g)?.map(Number);
+  return dayOfMonth === "?" && days !== undefined && !days.includes(0);
 }
 
 /**

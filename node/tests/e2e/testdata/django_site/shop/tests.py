@@ -302,6 +302,12 @@ class ScheduleTests(SimpleTestCase):
                 self.assertRaisesMessage(CommandError, "['bad']", self.apply, good=valid, bad=valid | members)
         self.assertEqual(self.names(), [])
 
+    def test_weekdays_of_quartz_fail_only_the_command(self):  # the nodes may have the schedule already
+        entry = {"task": "shop.tasks.echo", "cron": "0 9 ? * 2-6"}
+        with override_settings(WORKMANAGER_SCHEDULES={"nightly": entry}):
+            self.assertEqual(checks.run_checks(), [])
+        self.assertRaisesMessage(CommandError, "Quartz", self.apply, nightly=entry)
+
     def test_task_of_another_backend_fails_only_the_command(self):
         entry = {"task": "shop.tasks.foreign", "cron": "@daily"}
         with override_settings(WORKMANAGER_SCHEDULES={"nightly": entry}):
