@@ -76,6 +76,19 @@ func (k *Keys) HasClient(name string) bool {
 	return ok
 }
 
+// IsRevoked reports whether tokens are required and a client has none, not even an expired one. k may be nil.
+func (k *Keys) IsRevoked(client string) bool {
+	if k == nil || !k.Tokens() {
+		return false
+	}
+	for _, t := range *k.tokens.Load() {
+		if t.Role == Client && t.Name == client {
+			return false
+		}
+	}
+	return true
+}
+
 // clientToken returns the client's valid token that expires last, and among those the newest, so that
 // handlers move to a new token before the old one is revoked. Nodes with the same tokens choose the same one.
 func (k *Keys) clientToken(name string) (best Token, ok bool) {

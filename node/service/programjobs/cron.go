@@ -34,6 +34,7 @@ type Cron struct {
 	replica   *store.Replica
 	pair      *peersync.Engine
 
+	isRevoked func(client string) bool // may be nil
 	cluster   string
 	retention time.Duration
 	now       func() time.Time
@@ -65,6 +66,7 @@ func newCron(cfg *Config, catalog *Catalog, blobs *Blobs, submit submitFunc, wit
 		taskTable:   cfg.Store.TaskTable,
 		replica:     cfg.Store.Replica,
 		pair:        cfg.Commit.Pair,
+		isRevoked:   cfg.IsRevoked,
 		cluster:     cfg.Cluster,
 		retention:   cfg.Retention,
 		now:         cfg.Now,

@@ -243,10 +243,13 @@ func (c *Cron) isBelowFloor(slot cron.Slot) bool {
 }
 
 // prepare is prepareJob for the job of a slot. It returns an error if the slot is older than the schedule's catch-up time,
-// or must wait for a copy.
+// its owner has no token, or it must wait for a copy.
 func (c *Cron) prepare(ctx context.Context, f *slotSubmission, now time.Time) error {
 	if catchUp := max(f.version.CatchUp, cron.MinCatchUp); now.Sub(f.slot.At) > catchUp {
 		return fmt.Errorf("it was missed by more than the catch-up time of %v", catchUp)
+	}
+	if owner := f.version.Owner; owner != "" && c.isRevoked != nil && c.isRevoked(owner) {
+		return fmt.Errorf("client %s has no token; create one, or remove the schedule", owner)
 	}
 	if f.awaitsCopy {
 		return errAwaitingCopy

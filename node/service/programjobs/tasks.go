@@ -32,6 +32,8 @@ type Config struct {
 	// whether a client has a valid token.
 	FleetRuns registry.FleetRuns
 	HasClient func(name string) bool
+	// IsRevoked, unless nil, reports whether a client has no token left, which stops its schedules.
+	IsRevoked func(client string) bool
 	// Cluster is the cluster's name, from which the IDs of schedules' jobs are derived. Retention is how long ended jobs
 	// are kept, which bounds how late a missed slot of a schedule may still fire.
 	Cluster   string

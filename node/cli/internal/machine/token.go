@@ -49,8 +49,8 @@ func TokenCommand(ui *term.Terminal) *cli.Command {
 			{
 				Name:  "revoke",
 				Usage: "revoke tokens and the worker credentials issued for them",
-				Description: "A client's jobs stay, and its schedules keep submitting jobs. An operator removes those\n" +
-					"with 'workmanager schedule rm --owner CLIENT NAME'.",
+				Description: "A client's jobs stay. Its schedules submit no jobs while it has no token. An operator\n" +
+					"removes those with 'workmanager schedule rm --owner CLIENT NAME'.",
 				ArgsUsage: "ID...",
 				Flags:     []cli.Flag{keysFlag(), term.ListFlag()},
 				Action:    ui.Action(tokenRevoke),
@@ -212,10 +212,6 @@ func tokenRevoke(c *cli.Context, ui *term.Terminal) error {
 	case term.FormatID:
 		for _, id := range revoked {
 			fmt.Fprintln(ui.Stdout, id)
-		}
-	case term.FormatTable:
-		if len(revoked) > 0 {
-			ui.Say("a client's schedules keep running without a token; 'workmanager schedule ls' lists them")
 		}
 	}
 	return errors.Join(errs...)
