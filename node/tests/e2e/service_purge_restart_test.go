@@ -119,6 +119,9 @@ func (s *scriptedActions) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.mu.Unlock()
 	w.Header().Set("Content-Type", "application/json")
 	if r.Method != http.MethodPost {
+		if s.status != http.StatusOK {
+			w.Header().Set("Content-Type", api.MediaProblem)
+		}
 		w.WriteHeader(s.status)
 		fmt.Fprint(w, s.body)
 		return
