@@ -59,9 +59,39 @@ func (p *planner) limitedWork(fleet map[string]*Machine) map[string]*limitedWork
 	return all
 }
 
+// allowedSlots returns how many jobs of a kind the fleet may run at once. It is infinite if nothing holds them back.
+func allowedSlots(k *Program, fleet map[string]*Machine, limits map[string]*limitedWork) float64 {
+	slots := math.Inf(1)
+	if k.Limit != nil {
+		slots = limits[k.Limit.Kind].slotsOf(k)
+	}
+	if k.NoDemand == 0 {
+		return slots
+	}
+
+	wanted := max(countQueued(k.Queued)-k.NoDemand, 0)
+	for _, r := range k.Running {
+		if fleet[r.Worker] != nil {
+			wanted++
+		}
+	}
+	return min(slots, float64(wanted))
+}
+
+// describeCap names what makes allowedSlots finite.
+func describeCap(k *Program) string {
+	switch {
+	case k.Limit == nil:
+		return "a snooze"
+	case k.NoDemand > 0:
+		return "the limit or a snooze"
+	}
+	return "the limit"
+}
+
 // slotsOf returns how many jobs of a kind the fleet may run at once: the kind's part of the limit.
 func (w *limitedWork) slotsOf(k *Program) float64 {
-	if w.open == 0 {
+	if w.openByKind[k.Kind] == 0 {
 		return 0
 	}
 	slots := math.Ceil(k.Limit.Slots(w.seconds / float64(w.open)))

@@ -28,6 +28,13 @@ func TestPrograms_limitCapsLaunches(t *testing.T) {
 			Queued: []registry.QueuedJobs{{Count: 100_000}}, Running: make([]registry.RunningJob, runningElsewhere),
 		}
 	}
+	blocked := func(b registry.ProgramBacklog, startable int64) registry.ProgramBacklog {
+		b.NoDemand = b.Queued[0].Count - startable
+		if b.Limit.IsZero() {
+			b.Limit = nil
+		}
+		return b
+	}
 	four := jobs.KindLimit{Concurrency: 4}
 	for name, c := range map[string]struct {
 		backlog  fixedBacklog
@@ -37,6 +44,10 @@ func TestPrograms_limitCapsLaunches(t *testing.T) {
 		"rate":               {fixedBacklog{kind("mail", jobs.KindLimit{Rate: jobs.Rate{Count: 12, Per: time.Minute}}, 0)}, 3},
 		"tiny rate":          {fixedBacklog{kind("mail", jobs.KindLimit{Concurrency: 9, Rate: jobs.Rate{Count: 1, Per: time.Hour}}, 0)}, 1},
 		"versions share it":  {fixedBacklog{kind("mail", four, 0), kind("mail@1", four, 0), kind("mail@2", four, 0)}, 2},
+		"a limit per label":  {fixedBacklog{blocked(kind("mail", jobs.KindLimit{PerLabel: 3}, 0), 6)}, 3},
+		"a full label":       {fixedBacklog{blocked(kind("mail", jobs.KindLimit{PerLabel: 3}, 3), 0)}, 0},
+		"snoozed":            {fixedBacklog{blocked(kind("mail", jobs.KindLimit{}, 0), 0)}, 0},
+		"after a snooze":     {fixedBacklog{blocked(kind("mail", jobs.KindLimit{}, 0), 1)}, 1},
 		"used up by another": {fixedBacklog{kind("mail", four, 4)}, 0},
 	} {
 		cfg := ec2test.Config()

@@ -50,7 +50,7 @@ type KindPlan struct {
 	Why             string        // the reason for Unfit
 	Blocked         string        // the handler version that jobs wait for, if it is blocked (see VersionFailure.IsBlocked)
 	Outside         int64         // queued jobs that are left to workers outside the fleet
-	IsLimited       bool          // the kind's limit allows fewer jobs to run than are due
+	IsLimited       bool          // the kind's limit or snooze allows fewer jobs to run than are due
 }
 
 // Shapes maps an instance type to a worker's resources. A missing type runs no programs.
@@ -207,7 +207,7 @@ func (p *planner) countPrograms() {
 		}
 		if k.IsLimited && numReasons < maxKindsInReason {
 			numReasons++
-			p.addReason("the limit of kind %s caps its demand", k.Kind)
+			p.addReason("%s of kind %s caps its demand", describeCap(&p.in.Programs[i]), k.Kind)
 		}
 		if k.Outside > 0 && numReasons < maxKindsInReason {
 			numReasons++
@@ -240,7 +240,7 @@ func (p *planner) countKind(k *Program, fleet map[string]*Machine, busySeconds m
 	c.addQueued(&out)
 	c.addRunning(fleet)
 
-	out.IsLimited = k.Limit != nil && capDemands(c.demands, limits[k.Limit.Kind].slotsOf(k), t)
+	out.IsLimited = capDemands(c.demands, allowedSlots(&rest, fleet, limits), t)
 	p.programs.queued += queued - out.Unfit
 	if out.IsLimited {
 		p.programs.limited += queued - out.Unfit

@@ -22,11 +22,15 @@ const (
 // fairArg is the fourth argument of a stored limit that has Fair set. Releases before 0.8.0 ignore it.
 const fairArg Arg = "fair"
 
+// perLabelArg begins the argument that stores PerLabel. Releases before 0.19.0 ignore it.
+const perLabelArg = "per_label="
+
 // KindLimit is an operator's limit on the jobs of a kind, over all workers and both nodes, and the defaults of those jobs.
 type KindLimit struct {
 	ID          ID
 	Kind        string
 	Concurrency int // the maximum number of leased jobs; 0 means no limit
+	PerLabel    int // the same for each label of each owner; implies Fair
 	Rate        Rate
 	Fair        bool // the labels of the kind's jobs take turns
 	Defaults    KindDefaults
@@ -37,10 +41,13 @@ type KindLimit struct {
 // IsZero reports whether l sets nothing. Storing such a limit clears the kind's limit.
 func (l KindLimit) IsZero() bool {
 	hasDefaults := l.Defaults != KindDefaults{}
-	return l.Concurrency == 0 && l.Rate == Rate{} && !l.Fair && !hasDefaults
+	return l.Concurrency == 0 && l.PerLabel == 0 && l.Rate == Rate{} && !l.Fair && !hasDefaults
 }
 
-// Check returns an *Error if the kind, the concurrency or the rate is invalid.
+// HasPerLabel reports whether l limits the jobs of each label. l may be nil.
+func (l *KindLimit) HasPerLabel() bool { return l != nil && l.PerLabel > 0 }
+
+// Check returns an *Error if the kind or one of its limits is invalid.
 func (l KindLimit) Check(where string) error {
 	if err := CheckKind(where, l.Kind); err != nil {
 		return err
@@ -50,6 +57,9 @@ func (l KindLimit) Check(where string) error {
 	}
 	if l.Concurrency < 0 || l.Concurrency > MaxConcurrency {
 		return Invalid(where, "concurrency", "value_error.number", "%d is not from 1 to %s; example: 4", l.Concurrency, Commas(MaxConcurrency))
+	}
+	if l.PerLabel < 0 || l.PerLabel > MaxConcurrency {
+		return Invalid(where, "per_label", "value_error.number", "%d is not from 1 to %s; example: 3", l.PerLabel, Commas(MaxConcurrency))
 	}
 	if l.Rate == (Rate{}) {
 		return nil
@@ -65,6 +75,9 @@ func (l KindLimit) TaskSpec() TaskSpec {
 	args := []Arg{Arg(l.Kind), Arg(strconv.Itoa(l.Concurrency)), Arg(l.Rate.String())}
 	if l.Fair {
 		args = append(args, fairArg)
+	}
+	if l.PerLabel > 0 {
+		args = append(args, Arg(perLabelArg+strconv.Itoa(l.PerLabel)))
 	}
 	args = append(args, l.Defaults.encode()...)
 	return TaskSpec{ID: l.ID, Name: l.By, Needs: Needs{Arch: NoArch}, Action: Action{Kind: LimitKind, Args: args}}
@@ -83,6 +96,11 @@ func KindLimitOf(action []byte) (KindLimit, error) {
 	l.Concurrency, err = strconv.Atoi(string(a.Args[1]))
 	if err == nil && a.Args[2] != "" {
 		l.Rate, err = ParseRate(string(a.Args[2]))
+	}
+	for _, arg := range a.Args[3:] {
+		if n, found := strings.CutPrefix(string(arg), perLabelArg); found && err == nil {
+			l.PerLabel, err = strconv.Atoi(n)
+		}
 	}
 	if err == nil {
 		err = cmp.Or(l.Defaults.decode(a.Args[3:]), l.Check("body"))

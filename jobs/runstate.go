@@ -32,6 +32,8 @@ type RunState struct {
 	// ProgressAge is the time since Task.ProgressAt, or 0 if that is zero.
 	ProgressAge time.Duration `json:"progress_age,omitempty"`
 
+	KindSnooze *KindSnooze `json:"kind_snooze,omitempty"` // see Task.KindSnooze
+
 	Unstarted   int      `json:"unstarted,omitempty"` // see Task.Unstarted
 	Started     Start    `json:"started,omitzero"`    // see Task.Started
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
@@ -111,7 +113,7 @@ func (t *Task) runState(now time.Time) RunState {
 	switch t.Phase {
 	case Leased, Paused:
 		r.Left = min(max(t.Due.Sub(now), 0), MaxTaskLease)
-		r.Snoozed = t.Snoozed
+		r.Snoozed, r.KindSnooze = t.Snoozed, t.KindSnooze
 	case Scheduled, Held:
 		r.Phase = Ready
 	}
@@ -172,7 +174,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		}
 		t.Snoozed, t.TimeoutAt = r.Snoozed, t.replicatedTimeout(r, now)
 		t.ProgressAt = t.replicatedProgressAt(r, now)
-		t.Replaced = r.Replaced
+		t.Replaced, t.KindSnooze = r.Replaced, r.KindSnooze
 		t.Unstarted = max(t.Unstarted, r.Unstarted) // a peer of 0.5.0 or older sends none
 		t.Attempt, t.Returned, t.Revision, t.By = r.Attempt, r.Returned, r.Revision, r.By
 		t.Phase, t.Worker, t.Since, t.Done, t.Failures, t.Tries = r.Phase, r.Worker, r.Since, r.Done, r.Failures, r.Tries

@@ -45,17 +45,21 @@ func (t Task) Schedule(now time.Time) Task {
 	return t
 }
 
-// EndDelay makes a delayed job ready.
+// EndDelay makes a delayed job ready. A job that asked to snooze its kind keeps its age, as the jobs behind it do.
 func (t Task) EndDelay() Task {
-	t.ReadyAt = t.Due
+	if t.KindSnooze == nil {
+		t.ReadyAt = t.Due
+	}
 	t.Phase = Ready
 	t.Due = time.Time{}
-	t.Snoozed = false
+	t.Snoozed, t.KindSnooze = false, nil
 	return t
 }
 
-// Reschedule makes a delayed job wait until at. If at is not after now, the job is ready.
+// Reschedule makes a delayed job wait until at. If at is not after now, the job is ready. It no longer stops
+// its kind.
 func (t Task) Reschedule(now, at time.Time) Task {
+	t.KindSnooze = nil
 	if t.Phase == Scheduled {
 		t.RunAt = at.Truncate(time.Microsecond).UTC()
 		t.Due = t.RunAt
@@ -102,6 +106,9 @@ func (t Task) EndAttempt(id ID, r *TaskReport, now time.Time) Task {
 	case r.Back && delay <= 0:
 		return t.release(r)
 	case r.Back && t.Attempt < MaxSnoozes:
+		if r.SnoozesKind {
+			t.KindSnooze = &KindSnooze{Worker: t.Holder()}
+		}
 		t = t.release(r).pause(now, delay)
 		t.Snoozed = true
 		return t

@@ -298,6 +298,8 @@ type Task struct {
 	// ProgressAt is when Done last changed in the current attempt. It is zero if Done has not, or if the time is unknown.
 	ProgressAt time.Time `json:"progress_at,omitzero"`
 
+	KindSnooze *KindSnooze `json:"kind_snooze,omitempty"` // nil unless the snooze was asked for the whole kind
+
 	Group    Group `json:"group,omitzero"`
 	Replaced bool  `json:"replaced,omitempty"` // cancelled in favor of a later unique job
 
@@ -408,6 +410,7 @@ func (t Task) Lease(worker string, now time.Time, ttl time.Duration) Task {
 	t.Attempt++
 	t.Returned, t.Period = false, ttl
 	t.Snoozed, t.TimeoutAt = false, time.Time{}
+	t.KindSnooze = nil
 	t.ProgressAt = time.Time{}
 	return t
 }
@@ -629,6 +632,8 @@ type TaskReport struct {
 
 	// RetryAfter, if positive, is the delay before the next attempt. With Back it snoozes the job.
 	RetryAfter time.Duration
+	// SnoozesKind, in a snooze, asks to stop the other jobs of the kind and owner too; see KindSnooze.
+	SnoozesKind bool
 }
 
 // File is an open blob. The caller must close Body.
@@ -654,6 +659,7 @@ type KindCount struct {
 	Unserved    int64      // queued jobs that are due, and that no present worker may lease
 	WorkerNames []string   // sorted; may omit some of Workers
 	Limit       *KindLimit // nil means none
+	Blockage    Blockage
 
 	Attempts AttemptStats // attempts that ended at this node since it started
 }

@@ -15,6 +15,7 @@ type ProgramBacklog struct {
 	Queued   []QueuedJobs
 	Running  []RunningJob
 	Limit    *jobs.KindLimit // nil means none
+	NoDemand int64           // the queued jobs that need no worker yet; see jobs.Blockage
 
 	// Handler is the handler program that serves the kind, or nil. If it is set, Ended and Queued count only
 	// the jobs of the client Handler.As, and Workers names the workers that ask for those jobs.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -22,6 +23,8 @@ type Permit struct {
 	Attempt int       `json:"attempt"`
 	// Revision is the lowest Task.Revision at which the stored attempt includes this lease.
 	Revision int `json:"revision,omitempty"`
+	// Lane identifies the job's owner and label. It is 0 if the peer runs a release that has no limit per label.
+	Lane int64 `json:"lane,omitempty"`
 }
 
 // PermitUse is what a permit is for.
@@ -43,6 +46,7 @@ const (
 	LimitReached           // the kind is at its limit
 	AlreadyTaken           // the job has another permit
 	OutOfOrder             // only in an OrderAnswer: the job is not ready
+	LaneFull               // the job's label is at its limit
 )
 
 // Limiter enforces the limit of one kind on one node. While the nodes are connected, a lease needs a permit from both
@@ -54,12 +58,15 @@ const (
 // Sweep. A Limiter is not safe for concurrent use.
 type Limiter struct {
 	Limit jobs.KindLimit // may be changed at any time
+	// LeasedInLane is the caller's count of the leased jobs with a Permit.Lane. It must be set if Limit.PerLabel is.
+	LeasedInLane func(lane int64) int
 
 	permits map[jobs.ID]*heldPermit
 	// slots counts the permits that use up the concurrency limit: len(permits), plus the used permits that Admit has
 	// overwritten since the last Sweep.
 	slots   int
-	pending int // the number of unused permits that count against the rate; use moves each into l.starts
+	lanes   map[int64]int // slots by Permit.Lane
+	pending int           // the number of unused permits that count against the rate; use moves each into l.starts
 	starts  startLog
 }
 
@@ -86,6 +93,17 @@ func (l *Limiter) freeSlots(leased int) int {
 	return l.Limit.Concurrency - leased - l.slots
 }
 
+func (l *Limiter) isLaneFull(lane int64) bool {
+	return lane != 0 && l.Limit.PerLabel > 0 && l.LeasedInLane(lane)+l.lanes[lane] >= l.Limit.PerLabel
+}
+
+// PermitsByLane returns a new map with the number of permits that count against the limit of each lane.
+func (l *Limiter) PermitsByLane() map[int64]int {
+	counts := map[int64]int{}
+	maps.Copy(counts, l.lanes)
+	return counts
+}
+
 func (l *Limiter) freeStarts(now time.Time) int {
 	l.starts = l.starts.after(now.Add(-l.Limit.Rate.Per))
 	if l.Limit.Rate.Count == 0 {
@@ -106,15 +124,20 @@ func (l *Limiter) Admit(p Permit, isOwn bool, leased int, now time.Time) Admissi
 	if p.Use != ReviveLease && l.freeStarts(now) <= 0 {
 		return LimitReached
 	}
+	if p.Use != RestartAttempt && l.isLaneFull(p.Lane) {
+		return LaneFull
+	}
+
 	held := &heldPermit{Permit: p}
 	if !isOwn {
 		held.expires = now.Add(PermitTTL)
 	}
 	if l.permits == nil {
-		l.permits = map[jobs.ID]*heldPermit{}
+		l.permits, l.lanes = map[jobs.ID]*heldPermit{}, map[int64]int{}
 	}
 	l.permits[p.ID] = held
 	l.slots++
+	l.lanes[p.Lane]++
 	if p.Use != ReviveLease {
 		l.pending++
 	}
@@ -134,6 +157,7 @@ func (l *Limiter) Release(p Permit) {
 	}
 	delete(l.permits, p.ID)
 	l.slots--
+	l.lanes[p.Lane]--
 	if p.Use != ReviveLease {
 		l.pending--
 	}
@@ -175,7 +199,12 @@ func (l *Limiter) Sweep(now time.Time) {
 			delete(l.permits, id)
 		}
 	}
+
 	l.slots = len(l.permits)
+	clear(l.lanes)
+	for _, p := range l.permits {
+		l.lanes[p.Lane]++
+	}
 }
 
 // History returns the starts that count against the rate, oldest first.

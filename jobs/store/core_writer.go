@@ -107,7 +107,7 @@ func newWriter(s *Store) *writer {
 	w.members = &memberWriter{db: w.db}
 	w.tasks = &taskWriter{
 		db: w.db, peer: w.peer, tallies: w.tallies, kinds: w.kinds, rows: w.rows, members: w.members,
-		opt: &s.opt, clock: &s.clock, leased: &s.leased, versions: &s.versions, fair: &s.fair,
+		opt: &s.opt, clock: &s.clock, leased: &s.leased, versions: &s.versions, fair: &s.fair, lanes: &s.lanes, stops: &s.stops,
 	}
 	w.refs = &refWriter{
 		db: w.db, peer: w.peer, rows: w.rows, tasks: w.tasks,

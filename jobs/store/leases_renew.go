@@ -27,7 +27,7 @@ func (s *Leases) RenewTasks(ctx context.Context, tickets []string, ttl time.Dura
 	return s.RenewWithin(ctx, nil, tickets, ttl, done)
 }
 
-// PermitError reports that an expired lease was not revived, because the job's kind has a concurrency limit.
+// PermitError reports that an expired lease was not revived, because the job's kind limits its running jobs.
 type PermitError struct{ Permit replica.Permit }
 
 func (e *PermitError) Error() string { return e.Unwrap().Error() }
@@ -35,7 +35,7 @@ func (e *PermitError) Error() string { return e.Unwrap().Error() }
 // Unwrap returns the error for the worker.
 func (e *PermitError) Unwrap() error { return errLeaseEnded(e.Permit.ID, "it expired") }
 
-// RenewWithin is like RenewTasks, but refuses with a *PermitError to revive a lease under a concurrency limit.
+// RenewWithin is like RenewTasks, but refuses with a *PermitError to revive a lease under a limit on running jobs.
 func (s *Leases) RenewWithin(ctx context.Context, limits jobs.KindLimits, tickets []string, ttl time.Duration, done float64) (leases []jobs.TaskLease, refusals []error, err error) {
 	leases, refusals = make([]jobs.TaskLease, len(tickets)), make([]error, len(tickets))
 	err = s.write(ctx, 2*len(tickets), func(w *writer) error {
@@ -73,8 +73,10 @@ func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl t
 	if l.task.Phase == jobs.Held {
 		return jobs.TaskLease{}, errLeaseEnded(id, "it expired, and another job of its group goes first")
 	}
-	if limit := limits.Of(l.job.Kind); limit != nil && limit.Concurrency > 0 && l.task.Phase != jobs.Leased {
-		return jobs.TaskLease{}, &PermitError{replica.Permit{ID: id, Kind: l.job.Kind, Use: replica.ReviveLease, Attempt: l.task.Attempt, Revision: l.task.Revision + 1}}
+	if limit := limits.Of(l.job.Kind); limit != nil && limit.Concurrency+limit.PerLabel > 0 && l.task.Phase != jobs.Leased {
+		return jobs.TaskLease{}, &PermitError{replica.Permit{
+			ID: id, Kind: l.job.Kind, Use: replica.ReviveLease, Attempt: l.task.Attempt, Revision: l.task.Revision + 1, Lane: int64(l.task.lane()),
+		}}
 	}
 
 	if ttl == 0 {

@@ -185,6 +185,9 @@ func (w *leaseWriter) report(r *jobs.TaskReport) (jobs.Outcome, error) {
 	}
 	if r.Back || r.Error != "" {
 		l.task.Task = l.task.EndAttempt(l.job.ID, r, w.clock.now())
+		if r.SnoozesKind && l.task.Snoozed {
+			w.decideStop(l.job.ID, &l.task)
+		}
 		if !r.ByNode {
 			l.task.Task = l.task.VoidTicket(l.ticket.tag)
 		}
@@ -258,6 +261,7 @@ func (w *leaseWriter) complete(l *leasedJob, r *jobs.TaskReport) (jobs.Outcome, 
 	} else { // the lease has ended, but the output still counts
 		l.task.Task = l.task.CompleteLate(c, r.Type)
 	}
+	delete(w.kinds.edit(l.job.Kind).askers, l.task.owner)
 	w.tasks.revise(&l.task)
 	if c.Size > 0 {
 		l.task.output = c.Sum[:]

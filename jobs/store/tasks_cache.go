@@ -40,6 +40,8 @@ type cachedTask struct {
 
 	storedBytes int // variableBytes of the row in the database
 
+	before taskPosition // as of the last commit
+
 	unsaved   taskChanges
 	newTurn   int64 // the unsaved value of tasks.turn, or 0; see turnOrder
 	isDeleted bool
@@ -67,6 +69,7 @@ const (
 	// queue like any other job.
 	updateTurnSQL = `UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, turn = coalesce(turn, ?6) WHERE n = ?1`
 	unholdSQL     = `UPDATE OR ROLLBACK tasks SET phase = 0 /* ready */, turn = coalesce(turn, ?), info = json_set(info, '$.ready_at', ?) WHERE n = ?`
+	moveToBackSQL = `UPDATE OR ROLLBACK tasks SET turn = (` + lastTurnSQL + `) + 1 WHERE n = ?`
 	updateTaskSQL = `
 UPDATE OR ROLLBACK tasks SET phase = ?2, due = ?3, attempt = ?4, info = ?5, output = ?6, output_size = ?7, class = ?8, memory = ?9, tally = ?10,
   small_input = ?11, small_output = ?12 WHERE n = ?1`
@@ -102,6 +105,8 @@ type taskWriter struct {
 	leased   *leaseCache
 	versions *taskVersions
 	fair     *fairKinds
+	lanes    *laneTable
+	stops    *stopTable
 
 	lastTask int64 // upper bound on the row numbers of tasks
 
@@ -120,6 +125,8 @@ func (w *taskWriter) load(context.Context) error {
 func (w *taskWriter) commit() {
 	w.versions.advance(w.order)
 	w.leased.add(w.toCache)
+	w.lanes.update(w.order) // first, since a used permit stops counting
+	w.updateStops()
 	w.callOnTasks()
 	w.reset()
 }
@@ -141,6 +148,11 @@ func (w *taskWriter) reset() {
 }
 
 func (w *taskWriter) add(t *cachedTask) {
+	t.before = t.position()
+	if t.unsaved&taskIsNew != 0 {
+		t.before = taskPosition{phase: jobs.Over}
+	}
+
 	w.byN[t.n] = t
 	w.order = append(w.order, t)
 }
@@ -255,6 +267,12 @@ func (w *taskWriter) save(t *taskRow) error {
 	}
 	if isOwnChange := t.Revision > c.Revision && t.By == w.opt.Node; isOwnChange && t.Phase != jobs.Leased {
 		w.kinds.edit(c.kind).ended.Count(&c.Task, &t.Task)
+	}
+
+	if c.YieldsPlace() && t.Phase != jobs.Paused {
+		if err := w.db.exec(moveToBackSQL, t.n); err != nil {
+			return err
+		}
 	}
 
 	input, oldPhase, oldMember := c.Input, c.Phase, c.member()

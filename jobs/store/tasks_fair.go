@@ -87,7 +87,7 @@ func (s *TaskTable) IsFair(kind string) bool { return s.fair.all()[kind] == fair
 // HasFairKinds reports whether any kind is fair, or is being sorted.
 func (s *TaskTable) HasFairKinds() bool { return len(s.fair.all()) > 0 }
 
-// SortFair applies the changes of the setting KindLimit.Fair. It returns when the ready jobs of each newly fair kind
+// SortFair applies the changes of KindLimit.Fair and PerLabel. It returns when the ready jobs of each newly fair kind
 // have their lanes. After an error or a crash, the next call starts that kind again.
 func (s *TaskTable) SortFair(ctx context.Context) error {
 	s.fair.mu.Lock()
@@ -114,7 +114,7 @@ func (s *TaskTable) SortFair(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return s.countLimitedLanes(ctx)
 }
 
 // wantedFairKinds returns the kinds that are set to be fair. The setting of NAME covers its versions that have jobs.
@@ -122,7 +122,7 @@ func (s *TaskTable) wantedFairKinds(ctx context.Context) (map[string]bool, error
 	settings, err := s.registry.LimitSettings(ctx)
 	wanted := map[string]bool{}
 	for _, l := range settings {
-		if l.Fair {
+		if l.Fair || l.PerLabel > 0 {
 			wanted[l.Kind] = true
 		}
 	}

@@ -47,7 +47,7 @@ func (s *Search) Record(turns *Turns, j *ReadyJob) {
 // is the first job of the nearest lane after the cursor, with the same kind and priority.
 func (s *Search) nextInTurn(ctx context.Context, q *jobs.LeaseQuery, turns *Turns, oldest *ReadyJob, skip func(*ReadyJob) bool) (*ReadyJob, error) {
 	oldest.lane = oldest.stored.task.lane()
-	cursor := cmp.Or(s.cursors[cursorKey{turns, oldest.turnKey()}], turns.lanes[oldest.turnKey()])
+	cursor := s.cursor(turns, oldest.turnKey())
 	if cursor == 0 {
 		return oldest, nil
 	}
@@ -71,10 +71,10 @@ func (j *ReadyJob) precedesAfter(cursor lane, o *ReadyJob) bool {
 	return cmp.Or(cmp.Compare(cursor.distanceTo(j.lane), cursor.distanceTo(o.lane)), cmp.Compare(j.turn, o.turn)) < 0
 }
 
-// firstBetween is first for the lanes after c.lane and before end. It tries at most maxReady lanes.
+// firstBetween is first for the lanes after c.lane and before end that are not full. It tries at most maxReady lanes.
 func (s *Search) firstBetween(ctx context.Context, c readyClass, end lane, skip func(*ReadyJob) bool) (*ReadyJob, error) {
 	for range maxReady {
-		next, err := s.nextLane(ctx, c)
+		next, err := s.nextOpenLane(ctx, c)
 		if next == 0 || c.lane.distanceTo(next) >= c.lane.distanceTo(end) {
 			return nil, err
 		}
@@ -97,7 +97,7 @@ func (s *Search) nextLane(ctx context.Context, c readyClass) (lane, error) {
 		return next, nil
 	}
 	before, last := lane(0), lane(math.MaxInt64)
-	if c.owner != "" {
+	if c.hasOwner() {
 		before = laneBefore(c.owner)
 		last = before + (1<<labelBits - 1)
 	}

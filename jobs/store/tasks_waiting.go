@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"database/sql"
 	"encoding/json"
 	"strconv"
 	"time"
@@ -26,7 +27,7 @@ WITH RECURSIVE heads (n) AS (
     ` + first(`t.kind = h.kind AND t.class = h.class AND t.priority < h.priority`, `t.priority DESC`) + `,
     ` + first(`t.kind = h.kind AND t.class > h.class`, `t.class, t.priority DESC`) + `
   ) FROM heads CROSS JOIN tasks AS h ON h.n = heads.n
-) SELECT h.kind, h.created_at, h.info FROM heads CROSS JOIN tasks AS h ON h.n = heads.n`
+) SELECT h.kind, h.priority, h.attempt, h.created_at, h.info FROM heads CROSS JOIN tasks AS h ON h.n = heads.n`
 }
 
 var (
@@ -34,10 +35,22 @@ var (
 	ownedHeadsSQL = readyHeadsSQL(readyOfAny)
 )
 
-// eachReadyHead calls f for the first ready job of each kind, class and priority, with the time at which
-// the job became due. Each kind's jobs are ordered by class, then by falling priority. An empty owner
-// matches all. It runs one query, however many kinds there are.
-func (s *TaskTable) eachReadyHead(ctx context.Context, kinds []string, owner string, f func(kind string, needs jobs.Needs, since time.Time)) error {
+// readyHead is the first ready job of a kind, class and priority.
+type readyHead struct {
+	kind              string
+	priority, attempt int
+	needs             jobs.Needs
+	dueSince          time.Time
+}
+
+// dueSince returns when a job last became due. created is the column tasks.created_at.
+func dueSince(created int64, t *jobs.Task) time.Time {
+	return fromMicros(max(created, micros(t.RunAt), micros(t.ReadyAt)))
+}
+
+// eachReadyHead calls f for each readyHead of the kinds. Each kind's jobs are ordered by class, then by falling priority.
+// An empty owner matches all. It runs one query, however many kinds there are.
+func (s *TaskTable) eachReadyHead(ctx context.Context, kinds []string, owner string, f func(readyHead)) error {
 	if len(kinds) == 0 {
 		return nil
 	}
@@ -47,17 +60,18 @@ func (s *TaskTable) eachReadyHead(ctx context.Context, kinds []string, owner str
 	}
 	query, args := byOwner(owner, allHeadsSQL, ownedHeadsSQL, string(list))
 	err = sqlrows.Each(ctx, s.shortQuery, query, func(r scanner) error {
-		var kind string
+		var h readyHead
 		var created int64
 		var info []byte
-		if err := r.Scan(&kind, &created, &info); err != nil {
+		if err := r.Scan(&h.kind, &h.priority, &h.attempt, &created, &info); err != nil {
 			return err
 		}
 		var t jobs.Task
 		if err := json.Unmarshal(info, &t); err != nil {
 			return wrap("decode a program job", err)
 		}
-		f(kind, t.Needs, fromMicros(max(created, micros(t.RunAt), micros(t.ReadyAt))))
+		h.needs, h.dueSince = t.Needs, dueSince(created, &t)
+		f(h)
 		return nil
 	}, args...)
 	return s.readError("read the first queued program jobs", err)
@@ -66,10 +80,10 @@ func (s *TaskTable) eachReadyHead(ctx context.Context, kinds []string, owner str
 // ReadyNeedsOf returns, by kind, the needs of the first ready job in each class. An empty owner matches all.
 func (s *TaskTable) ReadyNeedsOf(ctx context.Context, kinds []string, owner string) (map[string][]jobs.Needs, error) {
 	byKind := map[string][]jobs.Needs{}
-	err := s.eachReadyHead(ctx, kinds, owner, func(kind string, needs jobs.Needs, _ time.Time) {
-		seen := byKind[kind]
-		if len(seen) == 0 || seen[len(seen)-1].Class() != needs.Class() {
-			byKind[kind] = append(seen, needs)
+	err := s.eachReadyHead(ctx, kinds, owner, func(h readyHead) {
+		seen := byKind[h.kind]
+		if len(seen) == 0 || seen[len(seen)-1].Class() != h.needs.Class() {
+			byKind[h.kind] = append(seen, h.needs)
 		}
 	})
 	return byKind, err
@@ -82,17 +96,97 @@ func (s *TaskTable) ReadyNeeds(ctx context.Context, kind, owner string) ([]jobs.
 }
 
 // OldestTaskOf returns when the oldest ready job of the kinds became due, or the zero time. Jobs that
-// no worker can run do not count.
-func (s *TaskTable) OldestTaskOf(ctx context.Context, kinds []string) (oldest time.Time, err error) {
-	err = s.eachReadyHead(ctx, kinds, "", func(_ string, needs jobs.Needs, since time.Time) {
-		if needs.Arch == jobs.NoArch {
+// no worker can run do not count. Those that stop their kind do.
+func (s *TaskTable) OldestTaskOf(ctx context.Context, kinds []string) (oldest time.Time, _ error) {
+	byKind, err := s.oldestByKind(ctx, kinds)
+	for _, since := range byKind {
+		oldest = earliest(oldest, since)
+	}
+	return oldest, err
+}
+
+// OldestUnlimitedOf is OldestTaskOf without the waits that a limit per label has caused: a job counts at most from when the
+// label of every ready job of its kind was last full.
+func (s *TaskTable) OldestUnlimitedOf(ctx context.Context, kinds []string) (oldest time.Time, _ error) {
+	byKind, err := s.oldestByKind(ctx, kinds)
+	for kind, since := range byKind {
+		if fullAt := s.lanes.fullAt(kind); isEarlier(since, fullAt) && !fullAt.IsZero() {
+			since = fullAt
+		}
+		oldest = earliest(oldest, since)
+	}
+	return oldest, err
+}
+
+// oldestByKind is OldestTaskOf for each of the kinds.
+func (s *TaskTable) oldestByKind(ctx context.Context, kinds []string) (map[string]time.Time, error) {
+	oldest := map[string]time.Time{}
+	for _, kind := range kinds {
+		oldest[kind] = s.RefusedSince(kind)
+	}
+
+	var returned []readyHead
+	err := s.eachReadyHead(ctx, kinds, "", func(h readyHead) {
+		if h.needs.Arch == jobs.NoArch {
 			return
 		}
-		if oldest.IsZero() || since.Before(oldest) {
-			oldest = since
+		oldest[h.kind] = earliest(oldest[h.kind], h.dueSince)
+		if h.attempt > 0 {
+			returned = append(returned, h)
 		}
 	})
-	return oldest, err
+	if err != nil {
+		return nil, err
+	}
+
+	// A snoozed job returns to the front with a new age, and would hide the jobs that wait behind it.
+	for _, h := range returned {
+		since, err := s.firstUnstarted(ctx, h)
+		if err != nil {
+			return nil, err
+		}
+		oldest[h.kind] = earliest(oldest[h.kind], since)
+	}
+	return oldest, nil
+}
+
+const firstUnstartedSQL = `
+SELECT created_at, info FROM (
+  SELECT t.attempt, t.created_at, t.info FROM tasks AS t WHERE ` + readyOfKind + ` AND t.class = ?2 AND t.priority = ?3
+  ORDER BY ` + turnOrder + ` LIMIT 1000 OFFSET 1
+) WHERE attempt = 0 OR attempt = info ->> 'unstarted' LIMIT 1`
+
+// firstUnstarted returns when the first job that never started became due, among the 1,000 behind h. It returns the zero
+// time if there is none.
+func (s *TaskTable) firstUnstarted(ctx context.Context, h readyHead) (time.Time, error) {
+	var created int64
+	var info []byte
+	err := s.lookup(ctx, firstUnstartedSQL, h.kind, int64(h.needs.Class()), h.priority).Scan(&created, &info)
+	if err == sql.ErrNoRows {
+		return time.Time{}, nil
+	}
+
+	var t jobs.Task
+	if err == nil {
+		err = json.Unmarshal(info, &t)
+	}
+	return dueSince(created, &t), s.readError("read the first program job that never started", err)
+}
+
+// isEarlier reports whether a is before b. The zero time means none, and comes last.
+func isEarlier(a, b time.Time) bool {
+	if a.IsZero() {
+		return false
+	}
+	return b.IsZero() || a.Before(b)
+}
+
+// earliest returns the first of two times in the order of isEarlier.
+func earliest(a, b time.Time) time.Time {
+	if isEarlier(b, a) {
+		return b
+	}
+	return a
 }
 
 // OldestTask is OldestTaskOf for a single kind.

@@ -156,11 +156,13 @@ type Kind struct {
 	FailedAttempts int64 `json:"failed_attempts,omitempty"` // failed attempts of the Retrying jobs
 
 	// The remaining fields are as in KindStatus.
-	Demand   int64      `json:"demand"`
-	Delayed  int64      `json:"delayed,omitempty"`
-	Unserved int64      `json:"unserved,omitempty"`
-	Overdue  int64      `json:"overdue,omitempty"`
-	Limit    *KindLimit `json:"limit,omitempty"`
+	Demand   int64       `json:"demand"`
+	Delayed  int64       `json:"delayed,omitempty"`
+	Unserved int64       `json:"unserved,omitempty"`
+	Overdue  int64       `json:"overdue,omitempty"`
+	Limit    *KindLimit  `json:"limit,omitempty"`
+	Blocked  int64       `json:"blocked,omitempty"`
+	Snooze   *KindSnooze `json:"snooze,omitempty"`
 }
 
 // KindList is the response of GET /v1/kinds, largest first and hash jobs last.

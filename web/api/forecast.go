@@ -70,6 +70,8 @@ type Explanation struct {
 	AtLeast  bool   `json:"at_least,omitempty"` // there may be more ahead
 	// WaitSeconds estimates the time until a worker leases the job, if known.
 	WaitSeconds float64 `json:"wait_seconds,omitempty"`
+	// Snooze is set if the job waits for another that has snoozed its kind.
+	Snooze *KindSnooze `json:"snooze,omitempty"`
 }
 
 // You identifies the caller of the event stream. If no token is required, the role is operator.

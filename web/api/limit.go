@@ -4,6 +4,7 @@ package api
 // response of PUT /v1/kinds/{kind}/limit. A zero Concurrency or Rate means no limit.
 type KindLimit struct {
 	Concurrency int    `json:"concurrency,omitempty"` // the maximum number of running jobs
+	PerLabel    int    `json:"per_label,omitempty"`   // the same for each label of each client; a PUT that omits it keeps it
 	Rate        string `json:"rate,omitempty"`        // attempts started per period, such as "100/1m"
 	// Fair makes the labels of the kind's jobs take turns. It is not reported in a status or a list of kinds.
 	Fair bool `json:"fair,omitempty"`

@@ -62,8 +62,8 @@ func (s *limitServer) serveLimit(h func(w http.ResponseWriter, r *http.Request, 
 	}
 }
 
-// defaultsReply is the response for a kind that has only defaults. It names the concurrency, which is 0, so that a PUT
-// accepts it even if the kind has got a limit meanwhile.
+// defaultsReply is the response for a kind that has only defaults or a limit per label. It names the concurrency, which is 0,
+// so that a PUT accepts it even if the kind has got a limit meanwhile.
 type defaultsReply struct {
 	Concurrency int `json:"concurrency"`
 	*api.KindLimit
@@ -83,21 +83,22 @@ func (s *limitServer) getLimit(_ http.ResponseWriter, r *http.Request, kind stri
 	return jobs.KindLimit{}, err
 }
 
-// limitBody is an api.KindLimit as a request, in which a default may be absent, null or a value.
+// limitBody is an api.KindLimit as a request, in which per_label or a default may be absent, null or a value.
 type limitBody struct {
 	Concurrency       *int            `json:"concurrency,omitempty"`
 	Rate              *string         `json:"rate,omitempty"`
 	Fair              *bool           `json:"fair,omitempty"`
+	PerLabel          json.RawMessage `json:"per_label,omitempty"`
 	DefaultRetries    json.RawMessage `json:"default_retries,omitempty"`
 	DefaultMaxBackoff json.RawMessage `json:"default_max_backoff,omitempty"`
 	DefaultTimeout    json.RawMessage `json:"default_timeout,omitempty"`
 }
 
-// checkKeepsLimit returns an error if b names a default and no limit, and so would remove the limit of old by mistake.
+// checkKeepsLimit returns an error if b names only what a PUT may omit, and so would remove the limit of old by mistake.
 func (b *limitBody) checkKeepsLimit(old *jobs.KindLimit) error {
 	namesLimit := b.Concurrency != nil || b.Rate != nil || b.Fair != nil
-	namesDefault := b.DefaultRetries != nil || b.DefaultMaxBackoff != nil || b.DefaultTimeout != nil
-	if namesLimit || !namesDefault || !hasLimit(old) {
+	namesKept := b.PerLabel != nil || b.DefaultRetries != nil || b.DefaultMaxBackoff != nil || b.DefaultTimeout != nil
+	if namesLimit || !namesKept || !hasLimit(old) {
 		return nil
 	}
 
@@ -119,7 +120,7 @@ func (b *limitBody) checkKeepsLimit(old *jobs.KindLimit) error {
 	return errMissing("body", "concurrency", fmt.Sprintf(`a PUT replaces the limits of %s; to keep them, send %s; to remove them, add "concurrency":0`, old.Kind, text))
 }
 
-// apply sets the limits of l, and changes the defaults that b has.
+// apply sets the limits of l, and changes the limit per label and the defaults if b has them.
 func (b *limitBody) apply(l *jobs.KindLimit) (err error) {
 	if b.Concurrency != nil {
 		l.Concurrency = *b.Concurrency
@@ -132,6 +133,12 @@ func (b *limitBody) apply(l *jobs.KindLimit) (err error) {
 	}
 
 	var wrong problems
+	if v := (value{name: "per_label", json: b.PerLabel}); v.isNull() {
+		l.PerLabel = 0
+	} else if v.json != nil {
+		wrong.add(v.integer(&l.PerLabel, 0, jobs.MaxConcurrency))
+	}
+
 	d := &l.Defaults
 	if v := (value{name: "default_retries", json: b.DefaultRetries}); v.isNull() {
 		d.Retries = nil
@@ -180,6 +187,9 @@ func (s *limitServer) setLimit(w http.ResponseWriter, r *http.Request, kind stri
 	ctx := r.Context()
 	caller, _ := auth.CallerOf(ctx) // unnamed on a node without tokens
 	l := jobs.KindLimit{Kind: kind, Defaults: old.Defaults, By: caller.Name}
+	if r.Method == http.MethodPut {
+		l.PerLabel = old.PerLabel
+	}
 	if err := body.apply(&l); err != nil {
 		return l, err
 	}

@@ -520,6 +520,9 @@ func (s *leaseServer) endTask(w http.ResponseWriter, r *http.Request) error {
 	if delay, given := p.get("retry_after"); given {
 		p.problems.add(setRetryAfter(&report, "query", delay))
 	}
+	if scope, _ := p.get("scope"); scope != "" {
+		p.problems.add(setSnoozeScope(&report, scope))
+	}
 	if err := p.problems.err(); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/lib/lazyregexp"
+	"workmanager/web/api"
 	"workmanager/web/api/timetext"
 )
 
@@ -109,6 +110,19 @@ func setRetryAfter(report *jobs.TaskReport, in, value string) error {
 	d, err := parseDelay(in, "retry_after", value, jobs.MaxRetryDelay)
 	report.RetryAfter = max(d, time.Nanosecond) // 0 would select the default delay
 	return err
+}
+
+// setSnoozeScope applies the parameter "scope" to a report whose other fields are set.
+func setSnoozeScope(report *jobs.TaskReport, scope string) error {
+	const example = "example: back=true&retry_after=30s&scope=kind"
+	if scope != api.ScopeKind {
+		return jobs.Invalid("query", "scope", "value_error.const", "%q is not %s, the only scope; %s", jobs.Clip(scope), api.ScopeKind, example)
+	}
+	if !report.Back || report.RetryAfter <= 0 {
+		return jobs.Invalid("query", "scope", "value_error.const", "only a snooze has a scope, so give back and retry_after too; %s", example)
+	}
+	report.SnoozesKind = true
+	return nil
 }
 
 // numericRetryAfter matches the member retry_after with a number as its value.

@@ -141,7 +141,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"GET /v1/leases/{ticket}", leaseHolders, lenient(), handle(a, leases.getLease)},
 		{"PUT /v1/leases/{ticket}", leaseHolders, lenient(), leases.completeTask},
 		{"POST /v1/leases/{ticket}", leaseHolders, lenient("lease"), leases.renewTask},
-		{"DELETE /v1/leases/{ticket}", leaseHolders, lenient("reason", "final", "back", "retry_after"), leases.endTask},
+		{"DELETE /v1/leases/{ticket}", leaseHolders, lenient("reason", "final", "back", "retry_after", "scope"), leases.endTask},
 		{"PUT /v1/leases/{ticket}/stderr", leaseHolders, lenient(), leases.putStderr},
 		{"POST /v1/leases/{ticket}/log", leaseHolders, lenient(), leases.uploadLog},
 		{"GET /v1/leases/{ticket}/files/{sha512}", leaseHolders, lenient(), leases.leasedFile},

@@ -21,8 +21,16 @@ func (b *Browser) addForecast(ctx context.Context, k *api.Kind, f jobs.Filter, c
 	}
 	due := jobs.Totals(k.Totals)
 	due.Queued -= k.Delayed
-	k.Demand = wire.Demand(due.Leased, due.Queued, k.Paused, limit)
-	waiting := programjobs.Waiting{Kind: k.Kind, Owner: f.Owner, Due: due.Queued, NotDue: due.Leased + k.Delayed, IsOfRun: f.Run != ""}
+
+	blockage, err := b.Store.TaskTable.Blockage(ctx, census.Limits, k.Kind, f.Owner, due.Queued)
+	if err != nil {
+		return err
+	}
+	k.Blocked, k.Snooze = blockage.Blocked, wire.KindSnoozeOf(blockage.Stop)
+	k.Demand = wire.Demand(due.Leased, due.Queued-blockage.NoDemand, k.Paused, limit)
+
+	stopped := blockage.Stopped()
+	waiting := programjobs.Waiting{Kind: k.Kind, Owner: f.Owner, Due: due.Queued - stopped, NotDue: due.Leased + k.Delayed + stopped, IsOfRun: f.Run != ""}
 	service, err := census.Service(ctx, waiting)
 	if err != nil {
 		return err
@@ -32,8 +40,8 @@ func (b *Browser) addForecast(ctx context.Context, k *api.Kind, f jobs.Filter, c
 	estimate := b.estimate(census.Running, f, each)
 	k.Overdue = min(estimate.Overdue, due.Leased)
 	left := secondsLeft(due, estimate, latest)
-	if left > 0 && k.Unserved == 0 {
-		k.LeftSeconds = max(left, limit.MinSeconds(due.Queued, each*float64(due.Queued)))
+	if left > 0 && k.Unserved == 0 && !blockage.StopsAll(due.Queued) {
+		k.LeftSeconds = max(left, blockage.MinSeconds, limit.MinSeconds(due.Queued, each*float64(due.Queued)))
 	}
 	return nil
 }
@@ -49,7 +57,7 @@ func (b *Browser) countDelayed(ctx context.Context, k *api.Kind, owner string) (
 	queued := k.Totals.Queued - k.Totals.Unsubmitted
 	notDelayed := all.Queued - all.Delayed - k.Totals.Leased // upper bound for the jobs that the filter selects
 	if owner != "" {
-		ready, isExact, err := b.countReady(ctx, k.Kind, owner)
+		ready, isExact, err := b.Store.TaskTable.CountReady(ctx, k.Kind, owner)
 		if err != nil {
 			return 0, err
 		}
@@ -58,22 +66,6 @@ func (b *Browser) countDelayed(ctx context.Context, k *api.Kind, owner string) (
 		}
 	}
 	return max(min(queued-notDelayed, all.Delayed, queued), 0), nil
-}
-
-// countReady counts an owner's ready jobs of a kind.
-func (b *Browser) countReady(ctx context.Context, kind, owner string) (total int64, isExact bool, _ error) {
-	classes, err := b.Store.TaskTable.ReadyNeeds(ctx, kind, owner)
-	if err != nil {
-		return 0, false, err
-	}
-	for _, needs := range classes {
-		n, err := b.Store.TaskTable.CountReadyOf(ctx, kind, owner, needs.Class())
-		if err != nil || n == store.MaxReadyCount {
-			return 0, false, err
-		}
-		total += n
-	}
-	return total, true, nil
 }
 
 // estimate returns an estimate that has the running attempts with f's owner, run and kind.

@@ -126,8 +126,8 @@ func (d *Dispatcher) prune() {
 	d.expireClaims()
 }
 
-// step replaces the unique jobs that MayReplace has deferred, expires the peer's permits, and fails the jobs
-// whose outputs were refused too long for lack of disk space.
+// step replaces the unique jobs that MayReplace has deferred, expires the peer's permits, fails the jobs
+// whose outputs were refused too long for lack of disk space, and samples the blocked kinds.
 func (d *Dispatcher) step(ctx context.Context) error {
-	return errors.Join(d.taskTable.ReplaceDeferred(ctx), d.limiters.step(ctx), d.leases.CheckRefusals(ctx))
+	return errors.Join(d.taskTable.ReplaceDeferred(ctx), d.limiters.step(ctx), d.leases.CheckRefusals(ctx), d.taskTable.ObserveBlockages(ctx))
 }

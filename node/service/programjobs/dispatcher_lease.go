@@ -158,7 +158,7 @@ func (d *Dispatcher) LeaseJob(ctx context.Context, id jobs.ID, worker string, tt
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
-	submitterSpecs := []jobs.TaskSpec{{ID: id, Action: jobs.Action{Kind: v.Kind}, Worker: worker, TTL: clampTTL(ttl)}}
+	submitterSpecs := []jobs.TaskSpec{{ID: id, Owner: v.Owner, Action: jobs.Action{Kind: v.Kind}, Worker: worker, TTL: clampTTL(ttl)}}
 	if d.workers.mustDeferToOtherWorker(ctx, worker, &v) {
 		submitterSpecs[0].TTL = 0
 	}

@@ -38,20 +38,33 @@ type limiter struct {
 	replica.Limiter
 	isUnsaved bool // the recorded job start times have changed since limiters.save last stored them
 
-	// After a refusal by the peer, usually because the end of a lease has not reached it yet, requests pause until
-	// retryAt.
-	backoff time.Duration
+	backoff      peerBackoff
+	laneBackoffs map[int64]peerBackoff // a label that is full at the peer must not pause the others
+}
+
+// A peerBackoff pauses requests after a refusal by the peer, which usually means that the end of a lease has not reached
+// it yet.
+type peerBackoff struct {
+	length  time.Duration
 	retryAt time.Time
 }
 
-// remainingBackoff returns the time until the peer may be queried again. It returns 0 if l.backoff has been reset,
-// or the clock was set back.
-func (l *limiter) remainingBackoff(now time.Time) time.Duration {
-	left := l.retryAt.Sub(now)
-	if left < 0 || left > l.backoff {
+// remaining returns the time until the peer may be queried again. It returns 0 if the clock was set back.
+func (b peerBackoff) remaining(now time.Time) time.Duration {
+	left := b.retryAt.Sub(now)
+	if left < 0 || left > b.length {
 		return 0
 	}
 	return left
+}
+
+// afterRefusal returns a backoff that is twice as long, unless b has not ended.
+func (b peerBackoff) afterRefusal(now time.Time) peerBackoff {
+	if b.remaining(now) > 0 {
+		return b
+	}
+	length := min(max(2*b.length, time.Millisecond), stepInterval)
+	return peerBackoff{length, now.Add(length)}
 }
 
 // update makes byKind match the stored limits, and returns them. ls.countMu is held.
@@ -74,10 +87,10 @@ func (ls *limiters) update(ctx context.Context) (jobs.KindLimits, error) {
 	for _, limit := range limits {
 		l := ls.byKind[limit.Kind]
 		if l == nil {
-			l = &limiter{Limiter: replica.Limiter{Limit: limit}}
+			l = &limiter{Limiter: replica.Limiter{Limit: limit}, laneBackoffs: map[int64]peerBackoff{}}
 			l.Learn(saved[limit.Kind].Starts, max(now.Sub(saved[limit.Kind].At), 0), now)
 		}
-		l.Limit, l.retryAt = limit, time.Time{}
+		l.Limit, l.backoff.retryAt = limit, time.Time{}
 		next[limit.Kind] = l
 	}
 	ls.byKind = next
@@ -126,19 +139,64 @@ func (ls *limiters) withLeaseCount(ctx context.Context, kind string, f func(l *l
 			return err
 		}
 	}
-	ls.withLimiter(kind, func(l *limiter, now time.Time) { f(l, leased, now) })
+	var leasedInLane func(int64) int
+	if limit.HasPerLabel() {
+		if leasedInLane, err = ls.taskTable.LeasedByLane(ctx, limits, limit.Kind); err != nil {
+			return err
+		}
+	}
+
+	ls.withLimiter(kind, func(l *limiter, now time.Time) {
+		l.LeasedInLane = leasedInLane
+		f(l, leased, now)
+	})
 	return nil
 }
 
-// room returns how many jobs of a kind may be leased now and, if known, the time until that changes.
-func (ls *limiters) room(ctx context.Context, kind string) (n int, wait time.Duration, err error) {
-	err = ls.withLeaseCount(ctx, kind, func(l *limiter, leased int, now time.Time) {
-		n, wait = l.Room(leased, now)
-		if pause := l.remainingBackoff(now); n > 0 && pause > 0 {
+// limitRoom is what a limit still allows.
+type limitRoom struct {
+	jobs int // how many more leases
+
+	// The remaining fields are zero without a limit per label.
+	perLabel int
+	leased   func(lane int64) int
+	reserved map[int64]int // the slots of each lane that are taken, but not leased
+}
+
+func (r *limitRoom) isLaneFull(lane int64) bool { return r.leased(lane)+r.reserved[lane] >= r.perLabel }
+
+func (r *limitRoom) reserve(j *store.ReadyJob) {
+	r.jobs--
+	if r.perLabel > 0 {
+		r.reserved[j.Lane()]++
+	}
+}
+
+// room returns what the limit of a kind allows now. It calls wakeWithin with each known time after which that changes.
+func (ls *limiters) room(ctx context.Context, kind string, wakeWithin func(time.Duration)) (*limitRoom, error) {
+	room := new(limitRoom)
+	err := ls.withLeaseCount(ctx, kind, func(l *limiter, leased int, now time.Time) {
+		n, wait := l.Room(leased, now)
+		if pause := l.backoff.remaining(now); n > 0 && pause > 0 {
 			n, wait = 0, pause
 		}
+		room.jobs = n
+		wakeWithin(wait)
+		if !l.Limit.HasPerLabel() {
+			return
+		}
+
+		room.perLabel = l.Limit.PerLabel
+		room.leased = l.LeasedInLane
+		room.reserved = l.PermitsByLane()
+		for lane, backoff := range l.laneBackoffs {
+			if pause := backoff.remaining(now); pause > 0 {
+				room.reserved[lane] = room.perLabel
+				wakeWithin(pause)
+			}
+		}
 	})
-	return n, wait, err
+	return room, err
 }
 
 // admit grants or refuses permits to lease jobs of limited kinds. The permits of a kind with a rate are stored first,
@@ -207,15 +265,17 @@ func (ls *limiters) isPending(kind string, id jobs.ID) (isPending bool) {
 	return isPending
 }
 
-// recordPeerAdmission pauses the requests for a kind after a refusal by the peer, for longer each time.
-func (ls *limiters) recordPeerAdmission(kind string, a replica.Admission) {
-	ls.withLimiter(kind, func(l *limiter, now time.Time) {
-		switch {
-		case a == replica.Admitted:
-			l.backoff = 0
-		case l.remainingBackoff(now) == 0:
-			l.backoff = min(max(2*l.backoff, time.Millisecond), stepInterval)
-			l.retryAt = now.Add(l.backoff)
+// recordPeerAdmission pauses the requests for a kind or a lane after a refusal by the peer, for longer each time.
+func (ls *limiters) recordPeerAdmission(p replica.Permit, a replica.Admission) {
+	ls.withLimiter(p.Kind, func(l *limiter, now time.Time) {
+		switch a {
+		case replica.Admitted:
+			l.backoff = peerBackoff{}
+			delete(l.laneBackoffs, p.Lane)
+		case replica.LaneFull:
+			l.laneBackoffs[p.Lane] = l.laneBackoffs[p.Lane].afterRefusal(now)
+		default:
+			l.backoff = l.backoff.afterRefusal(now)
 		}
 	})
 }
@@ -237,7 +297,7 @@ func (ls *limiters) observe(states iter.Seq[store.TaskState]) {
 			l.isUnsaved, kinds[s.Kind] = true, true
 		}
 		if !s.IsLeased && s.Attempt > 0 {
-			l.backoff, kinds[s.Kind] = 0, true
+			l.backoff, kinds[s.Kind] = peerBackoff{}, true
 		}
 	}
 	ls.mu.Unlock()
@@ -253,7 +313,9 @@ func (ls *limiters) step(ctx context.Context) error {
 	var unsaved []string
 	ls.mu.Lock()
 	for kind, l := range ls.byKind {
-		l.Sweep(ls.now())
+		now := ls.now()
+		l.Sweep(now)
+		maps.DeleteFunc(l.laneBackoffs, func(_ int64, b peerBackoff) bool { return now.Sub(b.retryAt).Abs() > 2*stepInterval })
 		if l.isUnsaved && l.Limit.Rate.Count > 0 {
 			unsaved = append(unsaved, kind)
 		}

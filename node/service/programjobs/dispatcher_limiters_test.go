@@ -19,19 +19,19 @@ func TestLimiters_everyRefusalByThePeerStartsAPause(t *testing.T) {
 	ls.limits.Store(&limits)
 
 	events := map[string]func(){
-		"a permit":          func() { ls.recordPeerAdmission("k", replica.Admitted) },
+		"a permit":          func() { ls.recordPeerAdmission(replica.Permit{Kind: "k"}, replica.Admitted) },
 		"the end of a job":  func() { ls.observe(slices.Values([]store.TaskState{{Kind: "k", Attempt: 1}})) },
 		"a step backwards":  func() { now = now.Add(-time.Hour) },
 		"the end of a wait": func() { now = now.Add(stepInterval) },
 	}
 	for name, event := range events {
-		ls.recordPeerAdmission("k", replica.LimitReached)
+		ls.recordPeerAdmission(replica.Permit{Kind: "k"}, replica.LimitReached)
 		event()
-		if pause := l.remainingBackoff(now); pause != 0 {
+		if pause := l.backoff.remaining(now); pause != 0 {
 			t.Errorf("after %s, the pause is %v, want none", name, pause)
 		}
-		ls.recordPeerAdmission("k", replica.LimitReached)
-		if l.remainingBackoff(now) == 0 {
+		ls.recordPeerAdmission(replica.Permit{Kind: "k"}, replica.LimitReached)
+		if l.backoff.remaining(now) == 0 {
 			t.Errorf("after %s, a refusal starts no pause", name)
 		}
 	}

@@ -81,7 +81,7 @@ func (d *Dispatcher) admitLocally(ctx context.Context, permits []replica.Permit)
 func (d *Dispatcher) admitAtPeer(ctx context.Context, permits []replica.Permit) ([]replica.Admission, error) {
 	admissions := d.pair.Admit(ctx, permits, nil)
 	for i, a := range admissions {
-		d.limiters.recordPeerAdmission(permits[i].Kind, a)
+		d.limiters.recordPeerAdmission(permits[i], a)
 	}
 	return admissions, nil
 }
@@ -133,7 +133,10 @@ func (d *Dispatcher) acquireSubmitterPermits(ctx context.Context, batch []jobs.T
 			continue
 		}
 
-		p := replica.Permit{ID: spec.ID, Kind: spec.Action.Kind, Attempt: j.Attempt + 1}
+		p := replica.Permit{ID: spec.ID, Kind: spec.Action.Kind, Attempt: j.Attempt + 1, Lane: store.LaneOf(spec.Owner, spec.Tags.Label)}
+		if _, exists := known[spec.ID]; exists { // a repeated submit does not change the label
+			p.Lane = store.LaneOf(spec.Owner, j.Tags.Label)
+		}
 		if j.Phase == jobs.Leased {
 			p.Use = replica.RestartAttempt
 		}
@@ -186,7 +189,7 @@ func (d *Dispatcher) commitWithSubmitterLeases(ctx context.Context, batch []jobs
 }
 
 // renew extends leases, and returns a lease or a refusal for each ticket. An expired lease of a kind with
-// a concurrency limit is revived only if a slot is free.
+// a limit on its running jobs is revived only if a slot is free.
 func (d *Dispatcher) renew(ctx context.Context, tickets []string, ttl time.Duration, done float64) ([]jobs.TaskLease, []error, error) {
 	if ttl != 0 { // 0 keeps each lease's duration
 		ttl = clampTTL(ttl)

@@ -29,7 +29,7 @@ type round struct {
 	open map[string]map[string]store.OpenCount // nil until excludeKindsWithoutRuns has read it
 
 	limits jobs.KindLimits
-	room   map[string]int // how many more leases each limit allows
+	room   map[string]*limitRoom // by the kind that the limit is set on
 }
 
 // capacity identifies the requests of one worker or, if worker is empty, of all workers with the same resources.
@@ -81,6 +81,7 @@ func (d *Dispatcher) runRound(ctx context.Context, q *waitQueue) {
 		r.choice.order.sort(arrived)
 		q.setOrder(r.choice.order)
 	}
+	r.search.FullLanes = r.fullLanes
 	r.match(ctx, arrived, idle > 0)
 	r.commit(ctx)
 }
@@ -314,7 +315,7 @@ func (r *round) reserve(j *store.ReadyJob) bool {
 	if d.limiters.isPending(j.Kind, j.ID) {
 		return false
 	}
-	r.room[limit.Kind]--
+	r.room[limit.Kind].reserve(j)
 	return true
 }
 

@@ -38,21 +38,38 @@ func (r *round) hasRoom(ctx context.Context, kind string) (bool, error) {
 		return true, nil
 	}
 	if _, isKnown := r.room[limit.Kind]; !isKnown {
-		n, wait, err := r.dispatcher.limiters.room(ctx, kind)
+		room, err := r.dispatcher.limiters.room(ctx, kind, r.wakeWithin)
 		if err != nil {
 			return false, err
 		}
 		if r.room == nil {
-			r.room = map[string]int{}
+			r.room = map[string]*limitRoom{}
 		}
-		r.room[limit.Kind] = n
-		r.wakeWithin(wait)
+		r.room[limit.Kind] = room
 	}
-	if r.room[limit.Kind] > 0 {
+	if r.room[limit.Kind].jobs > 0 {
 		return true, nil
 	}
 	r.hasSkipped = true // a permit held by the peer may expire without waking the queue
 	return false, nil
+}
+
+// fullLanes is the search's FullLanes. It relies on an earlier call of hasRoom.
+func (r *round) fullLanes(kind string) func(lane int64) bool {
+	limit := r.limits.Of(kind)
+	if limit == nil {
+		return nil
+	}
+	room := r.room[limit.Kind]
+	if room == nil || room.perLabel == 0 {
+		return nil
+	}
+
+	return func(lane int64) bool {
+		isFull := room.isLaneFull(lane)
+		r.hasSkipped = r.hasSkipped || isFull // as in hasRoom
+		return isFull
+	}
 }
 
 // permitGrants acquires permits and this node's claims for the grants of limited kinds, and drops the
@@ -62,7 +79,7 @@ func (r *round) permitGrants(ctx context.Context) (acquired []replica.Permit) {
 	var indexes []int
 	for i, g := range r.grants {
 		if r.limits.Of(g.Job.Kind) != nil {
-			permits = append(permits, replica.Permit{ID: g.Job.ID, Kind: g.Job.Kind, Attempt: g.Job.Task.Attempt + 1})
+			permits = append(permits, replica.Permit{ID: g.Job.ID, Kind: g.Job.Kind, Attempt: g.Job.Task.Attempt + 1, Lane: g.Job.Lane()})
 			indexes = append(indexes, i)
 		}
 	}

@@ -110,6 +110,10 @@ func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b registry.
 		err = r.readServed(ctx, &b, k, due)
 	}
 
+	if err == nil {
+		b.NoDemand, err = r.countNoDemand(ctx, &b)
+	}
+
 	p = cmp.Or(p, new(registry.Program))
 	b.Run = cmp.Or(time.Duration(k.Seconds*float64(time.Second)), p.Expect, registry.DefaultExpect)
 	for i := range b.Queued {
@@ -120,6 +124,21 @@ func (r *backlogReader) read(ctx context.Context, k jobs.KindCount) (b registry.
 	}
 
 	return b, isListed || len(b.Running) > 0 || b.Unserved.Count > 0, err
+}
+
+// countNoDemand returns how many of b.Queued a stop or a limit per label holds back.
+func (r *backlogReader) countNoDemand(ctx context.Context, b *registry.ProgramBacklog) (int64, error) {
+	owner := ""
+	if b.Handler != nil {
+		owner = b.Handler.As
+	}
+	var queued int64
+	for _, q := range b.Queued {
+		queued += q.Count
+	}
+
+	blockage, err := r.taskTable.Blockage(ctx, r.limits, b.Kind, owner, queued)
+	return blockage.NoDemand, err
 }
 
 // plannedNeeds returns what a job of a program occupies on a worker. A handler's job takes one slot, whatever

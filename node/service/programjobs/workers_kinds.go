@@ -58,8 +58,12 @@ func (ws *Workers) Kinds(ctx context.Context) ([]jobs.KindCount, error) {
 			k.Program = p.Kind()
 		}
 		k.Limit = c.Limits.Of(k.Kind)
+		if k.Blockage, err = ws.taskTable.Blockage(ctx, c.Limits, k.Kind, "", k.Queued-k.Delayed); err != nil {
+			return nil, err
+		}
 
-		s, err := c.Service(ctx, Waiting{Kind: k.Kind, Due: k.Queued - k.Delayed, NotDue: k.Leased + k.Delayed})
+		later := k.Delayed + k.Blockage.Stopped()
+		s, err := c.Service(ctx, Waiting{Kind: k.Kind, Due: k.Queued - later, NotDue: k.Leased + later})
 		if err != nil {
 			return nil, err
 		}

@@ -17,8 +17,8 @@ import (
 type Waiting struct {
 	Kind   string
 	Owner  string // "" for all owners
-	Due    int64  // queued and not delayed
-	NotDue int64  // leased or delayed
+	Due    int64  // queued, and neither delayed nor stopped by a snooze
+	NotDue int64  // leased, delayed or stopped
 
 	IsOfRun bool // the counts cover a single run
 }

@@ -14,6 +14,7 @@
 //	stranded.go       jobs that no worker will take
 //	limits.go         the limits of kinds; pause.go has pauses
 //	explain.go        explains a hash job; explain_program.go explains a program job
+//	explain_blocked.go  explains a job whose label is full, or whose kind is snoozed
 //	explain_group.go  why a job is held; blobs.go names a missing blob
 //	cron.go           the schedule of a job, and the schedules that are failing
 //	failing.go        the kinds whose latest jobs have all failed

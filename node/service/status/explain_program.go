@@ -112,6 +112,7 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 		e.Text = fmt.Sprintf("Snoozed until %s.", formatFuture(t.Due, now))
 		e.WaitSeconds = max(t.Due.Sub(now).Seconds(), 0)
 		addReason(e, "The worker asked for a later attempt, which uses no retry.")
+		explainKindSnooze(e, &v)
 	case run != nil && t.IsLocalOnly() && len(run.Workers) > 0 && r.queue.IsQuarantined(run.Workers[0]):
 		worker := run.Workers[0]
 		e.Text = fmt.Sprintf("Waiting: the run's worker %s is quarantined. To continue: 'workmanager quarantine lift %s'.", worker, shellwords.PlainOr(worker, "WORKER"))
@@ -148,6 +149,10 @@ func (r *Reader) explainTask(ctx context.Context, e *api.Explanation, v jobs.Vie
 }
 
 func (r *Reader) explainQueuedTask(ctx context.Context, e *api.Explanation, v *jobs.View, st *api.Status, kind *api.KindStatus) error {
+	if isBlocked, err := r.explainBlocked(ctx, e, v); isBlocked || err != nil {
+		return err
+	}
+
 	programs, err := r.store.Registry.Programs(ctx)
 	if err != nil {
 		return err

@@ -18,6 +18,9 @@ func DescribeLimit(l *api.KindLimit) string {
 	if l.Concurrency > 0 {
 		parts = append(parts, jobs.Commas(int64(l.Concurrency))+" at once")
 	}
+	if l.PerLabel > 0 {
+		parts = append(parts, jobs.Commas(int64(l.PerLabel))+" per label")
+	}
 	if l.Rate != "" {
 		parts = append(parts, l.Rate)
 	}
@@ -86,7 +89,7 @@ func (u *limitUsage) isBottleneck() bool {
 // apply adjusts the status of a kind for the limit. If overdue jobs fill the limit, they are the real problem, so the
 // kind is not marked AtLimit.
 func (u *limitUsage) apply(k *api.KindStatus) {
-	k.AtLimit = k.Due() > k.Unserved && u.isBottleneck() && !isBlockedByOverdue(k)
+	k.AtLimit = k.Due() > k.Unserved+k.Blocked && u.isBottleneck() && !isBlockedByOverdue(k)
 	if k.LeftSecs > 0 && u.due > 0 {
 		k.LeftSecs = max(k.LeftSecs, u.MinSeconds(u.due, u.seconds))
 	}
@@ -104,5 +107,9 @@ func (u *limitUsage) explain(e *api.Explanation, ahead int, secondsEach float64)
 		e.Text = fmt.Sprintf("Waiting: at most %d %s jobs may run at once.", u.Concurrency, u.Kind)
 	}
 	e.WaitSeconds = u.MinSeconds(int64(ahead), float64(ahead)*secondsEach)
-	addReason(e, "More workers would not help. An operator can change the limit with 'workmanager queue limit --kind %s'.", u.Kind)
+	addLimitAdvice(e, u.Kind)
+}
+
+func addLimitAdvice(e *api.Explanation, kind string) {
+	addReason(e, "More workers would not help. An operator can change the limit with 'workmanager queue limit --kind %s'.", kind)
 }

@@ -45,11 +45,15 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 			Kind: c.Kind, Queued: c.Queued, Leased: c.Leased, Completed: c.Completed, Failed: c.Failed, Cancelled: c.Cancelled,
 			Workers: c.Workers, RunSeconds: c.Seconds, Program: c.Program, Growing: c.Growing, Fair: r.store.TaskTable.IsFair(c.Kind),
 			Delayed: c.Delayed, Unserved: c.Unserved, WorkerNames: c.WorkerNames, Overdue: estimate.Overdue, Limit: wire.LimitStatusOf(c.Limit),
+			Blocked: c.Blockage.Blocked, Snooze: wire.KindSnoozeOf(c.Blockage.Stop),
 		}
-		k.Demand = wire.Demand(k.Leased, k.Due(), pauses.Of(k.Kind) != nil, c.Limit)
-		isStalled := isUnserved(&k) || isBlockedByOverdue(&k) || r.store.Leases.RefusedOutputs() > 0
+		k.Demand = wire.Demand(k.Leased, k.Due()-c.Blockage.NoDemand, pauses.Of(k.Kind) != nil, c.Limit)
+		isStalled := isUnserved(&k) || isBlockedByOverdue(&k) || c.Blockage.StopsAll(k.Due()) || r.store.Leases.RefusedOutputs() > 0
 		if !k.Growing && !isStalled {
 			k.LeftSecs = estimate.SecondsLeft(k.Due(), k.Leased, k.Workers)
+		}
+		if k.LeftSecs > 0 {
+			k.LeftSecs = max(k.LeftSecs, c.Blockage.MinSeconds)
 		}
 		if c.Limit != nil {
 			limited[c.Limit.Kind].apply(&k)
@@ -158,6 +162,7 @@ func mergeKinds(kinds []api.KindStatus) (all api.KindStatus) {
 		all.Leased += k.Leased
 		all.Unserved += k.Unserved
 		all.Overdue += k.Overdue
+		all.Blocked += k.Blocked
 		all.Workers = max(all.Workers, k.Workers)
 		all.LeftSecs = max(all.LeftSecs, k.LeftSecs)
 		all.Program = cmp.Or(all.Program, k.Program)
@@ -287,11 +292,17 @@ func describeKind(k *api.KindStatus, isPrivate bool) string {
 			text += " (a job usually takes " + formatEstimate(k.RunSeconds) + ")"
 		}
 	}
+
+	isHeldBack := k.AtLimit || k.Blocked > 0
 	switch {
-	case k.AtLimit && k.Limit != nil:
+	case k.Snooze != nil:
+		text += "; snoozed until " + k.Snooze.Until.UTC().Format(time.TimeOnly) + " UTC by " + describeSnoozer(k.Snooze)
+	case isHeldBack && k.Limit != nil:
 		text += "; limited to " + DescribeLimit(k.Limit)
 	case k.AtLimit:
 		text += "; held back by a limit"
+	case k.Blocked > 0:
+		text += "; " + jobs.Commas(k.Blocked) + " held back by a limit per label or a snooze"
 	}
 	return text
 }
@@ -316,7 +327,7 @@ func describeProgress(k *api.KindStatus, isPrivate bool) string {
 }
 
 // addOldestTask makes OldestQueuedAt include the due program jobs, except for kinds that a pause or
-// a limit holds back on purpose.
+// a limit holds back on purpose. A snoozed kind counts even at its limit.
 func (r *Reader) addOldestTask(ctx context.Context, st *api.Status) error {
 	pauses, err := r.store.Registry.Pauses(ctx)
 	if err != nil {
@@ -325,7 +336,12 @@ func (r *Reader) addOldestTask(ctx context.Context, st *api.Status) error {
 
 	var kinds []string
 	for _, k := range st.Kinds {
-		if k.Due() > 0 && !k.AtLimit && pauses.Of(k.Kind) == nil {
+		if pauses.Of(k.Kind) != nil {
+			continue
+		}
+		isWaiting := k.Due() > 0 && !k.AtLimit
+		isRefused := !r.store.TaskTable.RefusedSince(k.Kind).IsZero()
+		if isWaiting || isRefused {
 			kinds = append(kinds, k.Kind)
 		}
 	}
@@ -334,7 +350,7 @@ func (r *Reader) addOldestTask(ctx context.Context, st *api.Status) error {
 	defer r.mu.Unlock()
 	c := &r.oldestTask
 	if st.Now.Sub(c.readAt).Abs() >= oldestCacheTTL || !slices.Equal(kinds, c.kinds) {
-		oldest, err := r.store.TaskTable.OldestTaskOf(ctx, kinds)
+		oldest, err := r.store.TaskTable.OldestUnlimitedOf(ctx, kinds)
 		if err != nil {
 			return err
 		}

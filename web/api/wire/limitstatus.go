@@ -27,5 +27,13 @@ func LimitStatusOf(l *jobs.KindLimit) *api.KindLimit {
 	if l == nil {
 		return nil
 	}
-	return &api.KindLimit{Concurrency: l.Concurrency, Rate: l.Rate.String(), Fair: l.Fair}
+	return &api.KindLimit{Concurrency: l.Concurrency, PerLabel: l.PerLabel, Rate: l.Rate.String(), Fair: l.Fair}
+}
+
+// KindSnoozeOf returns the API form of a stop, or nil for none.
+func KindSnoozeOf(s *jobs.Stop) *api.KindSnooze {
+	if s == nil {
+		return nil
+	}
+	return &api.KindSnooze{Job: s.Job.String(), Worker: s.Worker, Until: s.Until.UTC()}
 }

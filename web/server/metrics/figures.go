@@ -143,7 +143,7 @@ var statusMetrics = []statusMetric{
 		singleSample(func(s *api.Status) int64 { return s.Clients.RefusedJobs })},
 	{"workmanager_remaining_iterations", "Iterations left in all open jobs, counted from their checkpoints.", prometheus.GaugeValue, nil,
 		singleSample(func(s *api.Status) float64 { return s.RemainingIterations })},
-	{"workmanager_oldest_queued_age_seconds", "How long the oldest queued job has been due, 0 if none waits. Kinds held back by a pause or a limit do not count.", prometheus.GaugeValue, nil,
+	{"workmanager_oldest_queued_age_seconds", "How long the oldest queued job has been due, 0 if none waits. Jobs held back by a pause or a limit do not count; the jobs of a snoozed kind do.", prometheus.GaugeValue, nil,
 		singleSample(func(s *api.Status) float64 {
 			if s.OldestQueuedAt == nil {
 				return 0

@@ -26,7 +26,7 @@ var (
 	oldestReadyDesc = prometheus.NewDesc("workmanager_kind_oldest_ready_age_seconds",
 		"How long the kind's oldest ready job has been due, 0 if none waits. Pauses and limits do not lower it.", []string{"kind"}, nil)
 	demandDesc = prometheus.NewDesc("workmanager_kind_demand",
-		"Running and due jobs of the kind, as far as its pause and limits allow: the number to scale workers on. Do not sum across nodes.", []string{"kind"}, nil)
+		"Running and due jobs of the kind, as far as its pause, snooze and limits allow: the number to scale workers on. Do not sum across nodes.", []string{"kind"}, nil)
 )
 
 // kindMetrics collects the per-kind statistics. Its keys are the values of the Prometheus label "kind".
@@ -36,7 +36,7 @@ type kindMetrics map[string]*kindSamples
 type kindSamples struct {
 	attempts  jobs.AttemptStats
 	demand    int64
-	dueKinds  []string      // the kinds under this label that have due jobs
+	dueKinds  []string      // the kinds under this label that may have due jobs
 	oldestAge time.Duration // how long the oldest ready job has been due
 }
 
@@ -55,7 +55,7 @@ func readKindMetrics(ctx context.Context, stats KindStats, status *api.Status) (
 			continue
 		}
 		f.attempts.Add(&k.Attempts)
-		if k.Queued > k.Delayed {
+		if k.Queued > k.Scheduled+k.Held { // a snoozed job counts if it stops its kind
 			f.dueKinds = append(f.dueKinds, k.Kind)
 		}
 	}

@@ -1,0 +1,176 @@
+package store
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"workmanager/jobs"
+)
+
+// This file counts the jobs that a stop or a limit per label blocks, for the status and the demand.
+
+// Blockage applies a kind's stops and its limit per label to a number of due jobs. An empty owner matches all.
+func (s *TaskTable) Blockage(ctx context.Context, limits jobs.KindLimits, kind, owner string, due int64) (b jobs.Blockage, err error) {
+	stops := map[lane]*jobs.Stop{} // by lane.owner
+	for name, stop := range s.Stops(kind) {
+		if owner == "" || owner == name {
+			stops[laneBefore(name)] = stop
+			b.Stop = laterStop(b.Stop, stop)
+		}
+	}
+
+	var room map[lane]int64 // the jobs that could start if there were no stops, by lane.owner
+	switch {
+	case due <= 0:
+		return b, nil
+	case limits.Of(kind).HasPerLabel():
+		room, b.MinSeconds, err = s.roomInLanes(ctx, limits, kind, owner)
+	case len(stops) > 0:
+		room, err = s.readyByOwner(ctx, kind, owner, stops)
+	default:
+		return b, nil
+	}
+
+	b.Blocked, b.NoDemand = due, due
+	for of, n := range room {
+		switch stop, wasStopped := stops[of]; {
+		case !wasStopped:
+			b.Blocked -= n
+			b.NoDemand -= n
+		case stop == nil: // one job finds out whether the service has recovered
+			b.Blocked -= n
+			b.NoDemand -= min(n, 1)
+		}
+	}
+	b.Blocked, b.NoDemand = max(b.Blocked, 0), max(b.NoDemand, 0)
+
+	if b.Stop != nil && b.Blocked > 0 {
+		b.MinSeconds = max(b.MinSeconds, b.Stop.Until.Sub(s.LeaseTime()).Seconds())
+	}
+	return b, err
+}
+
+// roomInLanes counts the ready jobs that the limit per label allows to start, by lane.owner. It also estimates how long
+// the largest label needs at that limit.
+func (s *TaskTable) roomInLanes(ctx context.Context, limits jobs.KindLimits, kind, owner string) (_ map[lane]int64, seconds float64, _ error) {
+	limit := limits.Of(kind)
+	leased, err := s.LeasedByLane(ctx, limits, limit.Kind)
+	if err != nil {
+		return nil, 0, err
+	}
+
+	room, largest, only := map[lane]int64{}, 0, laneBefore(owner)
+	s.lanes.withReady(kind, func(r *readyLanes) {
+		for l, ready := range r.total {
+			if owner == "" || l.owner() == only {
+				room[l.owner()] += int64(min(ready, max(limit.PerLabel-leased(int64(l)), 0)))
+				largest = max(largest, ready)
+			}
+		}
+	})
+	return room, s.Kind(kind).Seconds * float64(largest) / float64(limit.PerLabel), nil
+}
+
+// readyByOwner counts the ready jobs of a kind by lane.owner. For an owner in stops, or whose ready jobs cannot be
+// counted quickly, it returns the open jobs.
+func (s *TaskTable) readyByOwner(ctx context.Context, kind, only string, stops map[lane]*jobs.Stop) (map[lane]int64, error) {
+	counts, err := s.CountsByOwner(ctx, []string{kind})
+	if err != nil {
+		return nil, err
+	}
+
+	ready := map[lane]int64{}
+	for owner, c := range counts[kind] {
+		isSelected := only == "" || owner == only
+		if c.Open == 0 || !isSelected {
+			continue
+		}
+		of := laneBefore(owner)
+		ready[of] = c.Open
+		if _, wasStopped := stops[of]; wasStopped || owner == "" {
+			continue
+		}
+
+		n, isExact, err := s.CountReady(ctx, kind, owner)
+		if err != nil {
+			return nil, err
+		}
+		if isExact {
+			ready[of] = n
+		}
+	}
+	return ready, nil
+}
+
+// CountReady counts an owner's ready jobs of a kind, unless there are too many.
+func (s *TaskTable) CountReady(ctx context.Context, kind, owner string) (total int64, isExact bool, _ error) {
+	classes, err := s.ReadyNeeds(ctx, kind, owner)
+	if err != nil {
+		return 0, false, err
+	}
+	for _, needs := range classes {
+		n, err := s.CountReadyOf(ctx, kind, owner, needs.Class())
+		if err != nil || n == MaxReadyCount {
+			return 0, false, err
+		}
+		total += n
+	}
+	return total, true, nil
+}
+
+// ObserveBlockages ends the probations that are over, and notes the kinds in which every ready job's label is full. Call
+// it several times a second.
+func (s *TaskTable) ObserveBlockages(ctx context.Context) error {
+	s.stops.prune(s.LeaseTime(), func(kind string) bool { return s.Kind(kind).Queued > 0 })
+
+	limits, err := s.registry.Limits(ctx)
+	if err != nil {
+		return err
+	}
+	s.lanes.readyMu.RLock()
+	counted := maps.Clone(s.lanes.ready)
+	s.lanes.readyMu.RUnlock()
+
+	for kind, ready := range counted {
+		isFull, err := s.areLanesFull(ctx, limits, kind)
+		if err != nil {
+			return err
+		}
+		// The attempts between two stops fill the lanes too, but must not restart the age.
+		if isFull && s.RefusedSince(kind).IsZero() {
+			s.lanes.readyMu.Lock()
+			ready.fullAt = s.LeaseTime()
+			s.lanes.readyMu.Unlock()
+		}
+	}
+	return nil
+}
+
+// areLanesFull reports whether a kind has ready jobs, and the limit per label blocks them all.
+func (s *TaskTable) areLanesFull(ctx context.Context, limits jobs.KindLimits, kind string) (areFull bool, _ error) {
+	limit := limits.Of(kind)
+	if !limit.HasPerLabel() || s.Kind(kind).Queued == 0 {
+		return false, nil
+	}
+	leased, err := s.LeasedByLane(ctx, limits, limit.Kind)
+	if err != nil {
+		return false, err
+	}
+
+	s.lanes.withReady(kind, func(r *readyLanes) {
+		for l := range r.total {
+			areFull = leased(int64(l)) >= limit.PerLabel
+			if !areFull {
+				return
+			}
+		}
+	})
+	return areFull, nil
+}
+
+// fullAt returns when the label of every ready job of a kind was last full, or the zero time.
+func (lt *laneTable) fullAt(kind string) (at time.Time) {
+	lt.withReady(kind, func(r *readyLanes) { at = r.fullAt })
+	return at
+}

@@ -1,0 +1,64 @@
+package status
+
+import (
+	"context"
+	"fmt"
+
+	"workmanager/jobs"
+	"workmanager/jobs/store"
+	"workmanager/web/api"
+	"workmanager/web/api/wire"
+)
+
+// explainBlocked fills in e if a due job waits for a snooze of its kind, or for the limit of its label.
+func (r *Reader) explainBlocked(ctx context.Context, e *api.Explanation, v *jobs.View) (isBlocked bool, _ error) {
+	if stop := r.store.TaskTable.Stops(v.Kind)[v.Owner]; stop != nil {
+		now := r.cfg.Now()
+		e.Snooze, e.WaitSeconds = wire.KindSnoozeOf(stop), max(stop.Until.Sub(now).Seconds(), 0)
+		e.Text = fmt.Sprintf("Waiting: %s has snoozed the %s jobs until %s.", describeSnoozer(e.Snooze), v.Kind, formatFuture(stop.Until, now))
+		addReason(e, "The job keeps its place, and uses no attempt. More workers would not help.")
+		addReason(e, "To continue now: 'workmanager job reschedule --state snoozed --kind %s'.", v.Kind)
+		return true, nil
+	}
+
+	limits, err := r.store.Registry.Limits(ctx)
+	limit := limits.Of(v.Kind)
+	if !limit.HasPerLabel() {
+		return false, err
+	}
+	leasedIn, err := r.store.TaskTable.LeasedByLane(ctx, limits, limit.Kind)
+	if err != nil {
+		return false, err
+	}
+	label := v.Task.Tags.Label
+	leased := leasedIn(store.LaneOf(v.Owner, label))
+	if leased < limit.PerLabel {
+		return false, nil
+	}
+
+	which := fmt.Sprintf("with the label %q", label)
+	if label == "" {
+		which = "without a label"
+	}
+	e.Text = fmt.Sprintf("Waiting: %d of %d allowed %s jobs %s are running.", leased, limit.PerLabel, limit.Kind, which)
+	addLimitAdvice(e, limit.Kind)
+	return true, nil
+}
+
+// explainKindSnooze adds a reason to the explanation of a snoozed job whose worker asked to snooze the kind.
+func explainKindSnooze(e *api.Explanation, v *jobs.View) {
+	switch {
+	case v.Task.StopsKind():
+		addReason(e, "Until then it stops its owner's other %s jobs.", v.Kind)
+	case v.Task.KindSnooze != nil:
+		addReason(e, "It does not stop the other %s jobs: that takes %d different jobs that ask, with none completed in between.", v.Kind, jobs.MinAskers)
+	}
+}
+
+// describeSnoozer names the job that has snoozed a kind, and its worker.
+func describeSnoozer(s *api.KindSnooze) string {
+	if s.Worker == "" {
+		return "job " + s.Job
+	}
+	return "job " + s.Job + " on worker " + s.Worker
+}
