@@ -142,6 +142,7 @@ func (w *programWorker) attemptHandler(ctx, leasing context.Context, kind Kind, 
 	defer relayLog(ctx, job.Lease, log)()
 	handlerJob := &handler.Job{Leased: &job.Leased, Input: input, TempDir: workDir, Log: log, OnCrash: onCrash, ReportStart: lease.reportStart}
 	result, err := w.handlers.Run(ctx, leasing, handlerJob)
+	job.Lease.EndText(ctx, handlerJob.IsTextWhole)
 	if !handlerJob.IsStarted {
 		job.Lease.SetUnstarted()
 	}

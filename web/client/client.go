@@ -82,6 +82,7 @@ type Client struct {
 	stayedAt     atomic.Pointer[time.Time] // when a stale node last had no healthy peer
 
 	headerWarnings headerWarnings
+	texts          textSender
 
 	pair         pairState
 	renewedToken atomic.Pointer[string] // the latest token from RenewToken or from Token's file

@@ -9,7 +9,8 @@
 // [Client.Submit] returns once the job is stored. [Client.Job] waits for it,
 // [Client.Output] downloads its output, and [Client.Run] does all three.
 // [Kind.Run] also decodes the output. [Task] has a job's options.
-// [Client.Batch] submits many jobs.
+// [Client.Batch] submits many jobs. [Client.Follow] yields the text that a
+// running handler passes to [Leased.Emit].
 //
 // # Running a worker
 //
@@ -78,6 +79,7 @@ package client
 //	browse.go     searches, bulk actions and pauses
 //	purge.go      the purge of a label, which outlasts a restart
 //	logs.go       live logs
+//	follow.go     the live text of a job
 //	limit.go      each kind's concurrency, rate and defaults
 //	programs.go   registered programs
 //	status.go     a node's status, the fleet and quarantines
@@ -88,6 +90,7 @@ package client
 //	servehandler.go  calls a handler, and detects stuck ones
 //	serveprocess.go  Serve in a handler process, which gets its jobs from a local worker
 //	failurelog.go    logs a failed attempt
+//	emit.go          holds and uploads the text that handlers emit
 //	retrylater.go    the errors by which a handler snoozes, delays or fails a job
 //	work.go          leases one program job (Work, Take); leasebatch.go leases and renews many
 //	lease.go         renews, completes, fails and releases a lease

@@ -84,6 +84,7 @@ func (l *Lease) SetUnstarted() { l.l.isUnstarted = true }
 
 // Complete uploads the job's output and stderr. The nodes keep the tail of stderr.
 func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error {
+	l.EndText(ctx, true)
 	if err := l.l.sendStderr(ctx, stderr); err != nil {
 		return err
 	}
@@ -91,7 +92,10 @@ func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error 
 }
 
 // Fail reports a failed attempt. See Failed, Permanent, RetryAfter and Snooze.
-func (l *Lease) Fail(ctx context.Context, why error) error { return l.l.fail(ctx, why) }
+func (l *Lease) Fail(ctx context.Context, why error) error {
+	l.EndText(ctx, true)
+	return l.l.fail(ctx, why)
+}
 
 // HandBack releases the lease without using up a retry, so that another worker can run the job.
 func (l *Lease) HandBack(ctx context.Context) error { return l.l.release(ctx) }
@@ -117,6 +121,8 @@ type lease struct {
 	isWatched atomic.Bool // the job's live log is being read
 
 	progress atomic.Pointer[float64] // the fraction done, to send with the next renewal; nil once the nodes have it
+
+	text liveText
 
 	isIgnored bool // the nodes ignored the final report, because the lease was lost
 

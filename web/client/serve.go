@@ -281,6 +281,7 @@ func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler)
 	result, hasReturned := awaitHandler(done, t.Needs.Timeout)
 	elapsed := time.Since(start)
 	t.Lease.SetTiming(start, elapsed)
+	t.Lease.EndText(leased, hasReturned)
 
 	if !hasReturned {
 		p.options.Log.Warn("handler is stuck beyond its timeout and keeps its slot", "kind", t.Kind, "job", t.ID, "timeout", t.Needs.Timeout)

@@ -173,19 +173,33 @@ func (p *handlerProcess) accept(ctx context.Context, f handlerwire.Frame, body i
 	return nil
 }
 
-// call waits for the handler, and sends its progress meanwhile.
+// call waits for the handler, and sends its progress and text meanwhile.
 func (p *handlerProcess) call(ctx context.Context, seq int64, input *spool, job Leased) handlerResult {
 	done := make(chan handlerResult, 1)
+	text := &job.lease.text
+	text.emitted = make(chan struct{}, 1)
 	go callHandler(ctx, p.handlers[job.Kind], input, job, done)
+
+	ticker := time.NewTicker(progressInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case r := <-done:
+			p.sendText(seq, text.takeUnsent())
 			return r
-		case <-time.After(progressInterval):
+		case <-text.emitted:
+			p.sendText(seq, text.takeUnsent())
+		case <-ticker.C:
 			if fraction := job.lease.progress.Swap(nil); fraction != nil {
 				p.send(handlerwire.Frame{Type: handlerwire.Progress, Seq: seq, Done: *fraction}, nil)
 			}
 		}
+	}
+}
+
+func (p *handlerProcess) sendText(seq int64, text []byte) {
+	if len(text) > 0 {
+		p.send(handlerwire.Frame{Type: handlerwire.Text, Seq: seq, Bytes: int64(len(text))}, bytes.NewReader(text))
 	}
 }
 

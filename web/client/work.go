@@ -159,6 +159,7 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 		}
 		return true, reportErr
 	}
+	t.Lease.EndText(leaseCtx, true)
 
 	switch {
 	case err == nil:
@@ -224,8 +225,11 @@ func (t *Taken) Input() (io.ReadCloser, error) {
 	return r, err
 }
 
-// Close deletes the local copy of the input.
+// Close deletes the local copy of the input, and stops sending the live text.
 func (t *Taken) Close() {
+	if t.Lease != nil {
+		t.Lease.dropText()
+	}
 	if t.input != nil {
 		t.input.Close()
 	}

@@ -41,6 +41,8 @@ var routeExamples = map[string]string{
 	"getStderr": `take; curl -X PUT -d oops $NODE/v1/leases/$LEASE/stderr` + "\n" +
 		`curl $NODE/v1/jobs/$JOB/stderr`,
 	"getLogs":         `deliver; curl $NODE/v1/jobs/$JOB/logs`,
+	"getText":         `deliver; curl $NODE/v1/jobs/$JOB/text`,
+	"uploadTexts":     `take; curl --json '{"parts":[{"lease":"'$LEASE'","offset":0,"text":"Hello"}]}' $NODE/v1/texts`,
 	"uploadLog":       `take; curl --json '{"id":"'$JOB'","sequence":1,"stdout":{"offset":0,"data":"aGkK"}}' $NODE/v1/runs/logs`,
 	"getTimeline":     `take ',"run":"copy"'; curl "$NODE/v1/timeline?run=copy"`,
 	"handlerOrders":   `curl --json '{}' $NODE/worker/handlers`,

@@ -48,6 +48,12 @@ type Browser interface {
 	Watched(tickets []string) []string
 	// UploadLeaseLog stores a part of a job's live log, which the worker that holds the lease has uploaded.
 	UploadLeaseLog(l *jobs.TaskLease, up api.LeaseLog) api.LogReceipt
+	// UploadTexts stores parts of the live texts of current leases, and returns the offsets of an api.TextReceipt.
+	UploadTexts(ctx context.Context, parts []api.TextPart) (offsets []int64)
+	// Text returns a job's live text after a cursor. AwaitText waits for more, or for the job's end. It checks no
+	// rights, so call Text first.
+	Text(ctx context.Context, id jobs.ID, after string) (api.JobText, error)
+	AwaitText(ctx context.Context, id jobs.ID, after string, wait time.Duration)
 	// Act starts a bulk action on the jobs that match q, or on ids if q has no filter. It ignores
 	// req.Delay. Action returns the progress.
 	Act(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (api.Action, error)

@@ -40,7 +40,7 @@ func TestServes_usesEveryLeaseRoute(t *testing.T) {
 	job := `{"kind":"mail","files":[{"path":"f","sha512":"` + valueOf(file) + `"}]}` + "\n" + input
 	for _, pattern := range server.New(server.Config{Limits: jobs.DefaultLimits()}).Patterns() {
 		method, path, _ := strings.Cut(pattern, " ")
-		if !strings.HasPrefix(path, "/v1/leases") && path != "/v1/renewals" {
+		if !strings.HasPrefix(path, "/v1/leases") && path != "/v1/renewals" && path != "/v1/texts" {
 			continue
 		}
 		id := o.id(o.do("alice", "POST", "/v1/jobs/raw", job))
@@ -49,12 +49,13 @@ func TestServes_usesEveryLeaseRoute(t *testing.T) {
 			t.Fatalf("the leased input is %q", got)
 		}
 		ticket := head.Get(api.HeaderLease)
-		body := map[string]string{"/v1/leases": `{"lease":"` + ticket + `","output":"eA=="}`, "/v1/renewals": `{"leases":["` + ticket + `"]}`, "/v1/leases/{ticket}/log": "{}"}[path]
+		body := map[string]string{"/v1/leases": `{"lease":"` + ticket + `","output":"eA=="}`, "/v1/renewals": `{"leases":["` + ticket + `"]}`, "/v1/leases/{ticket}/log": "{}",
+			"/v1/texts": `{"parts":[{"lease":"` + ticket + `","text":"hi"}]}`}[path]
 		path = strings.NewReplacer("{ticket}", ticket, "{sha512}", valueOf(file)).Replace(path)
 		for _, who := range []string{"namesake", "mailer"} {
-			media := map[bool]string{true: "application/json"}[path == "/v1/renewals" || body == "{}"]
+			media := map[bool]string{true: "application/json"}[path == "/v1/renewals" || path == "/v1/texts" || body == "{}"]
 			status, text := o.do(who, method, path, body, "Content-Type", media)
-			isRefused := status/100 != 2 || strings.Contains(text, `"error":{`) || strings.Contains(text, `"refused":["`)
+			isRefused := status/100 != 2 || strings.Contains(text, `"error":{`) || strings.Contains(text, `"refused":["`) || strings.Contains(text, "[-1]")
 			if isRefused != (who == "namesake") {
 				t.Errorf("%s as %s: %d %s", pattern, who, status, text)
 			}

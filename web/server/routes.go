@@ -72,6 +72,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	login := &loginServer{gate: g, transport: t, keeper: cfg.Keeper, instances: cfg.Instances}
 	events := &eventServer{gate: g, log: cfg.Log, status: status, reader: cfg.Reader, fleet: cfg.Fleet, viewers: map[chan []byte]viewer{}}
 	channels := newChannelServer(g, t, cfg.Pair)
+	texts := &textServer{gate: g, browser: cfg.Browser}
 
 	s.queries = map[string]queryHandler{pageTopic: job.servePage, channelTopic: channels.serveForwarded}
 
@@ -97,6 +98,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"DELETE /v1/jobs/{id}/output", users, strict(), handle(a, blobs.dropOutput)},
 		{"GET /v1/jobs/{id}/stderr", users, lenient(), blobs.jobFile("stderr", Tasks.Messages)},
 		{"GET /v1/jobs/{id}/logs", users, lenient("after"), handle(a, browse.jobLogs)},
+		{"GET /v1/jobs/{id}/text", users, strict("after", "wait"), channels.withChannelPools(texts.withEvents(handle(a, texts.poll)))},
 		{"POST /v1/jobs/actions", users, strict(), handleJSON(a, maxActionBody, browse.bulkAction)},
 		{"GET /v1/actions/{action}", users, lenient(), handle(a, browse.getAction)},
 		{"GET /v1/runs", users, summaryQuery, handle(a, withSlot(cfg.Browser, scanCost, groupHandler(cfg.Browser, Browser.Runs)))},
@@ -137,6 +139,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"POST /v1/outputs/drop", users, strict(), handleJSON(a, maxDropBody, blobs.dropOutputs)},
 		{"POST /v1/leases", leaseHolders, lenient(), leases.reportTasks},
 		{"POST /v1/renewals", leaseHolders, lenient("lease"), leases.renewBatch},
+		{"POST /v1/texts", leaseHolders, strict(), channels.withChannelPools(handleJSON(a, maxTextUploadBody, texts.upload))},
 		{"GET /v1/leases/{ticket}/input", leaseHolders, lenient(), leases.leasedInput},
 		{"GET /v1/leases/{ticket}", leaseHolders, lenient(), handle(a, leases.getLease)},
 		{"PUT /v1/leases/{ticket}", leaseHolders, lenient(), leases.completeTask},

@@ -133,6 +133,14 @@ func taskRules(o *owners) map[string]func(t *testing.T, method, path string) {
 				}
 			}
 		},
+		"POST /v1/texts": func(t *testing.T, method, path string) {
+			parts := `{"parts":[{"lease":"` + leased() + `","text":"hi"},{"lease":"` + unknown + `","text":"hi"}]}`
+			for who, want := range map[string]string{"bob": "[-1,-1]", "alice": "[2,-1]"} {
+				if _, body := o.do(who, method, path, parts, "Content-Type", "application/json"); !strings.Contains(body, want) {
+					t.Errorf("%s sends text for alice's lease and an unknown lease: %s, want %s", who, body, want)
+				}
+			}
+		},
 		"POST /v1/jobs/raw": func(t *testing.T, method, path string) {
 			sum := valueOf("alice's model")
 			o.do("alice", "PUT", "/v1/contents/"+sum, "alice's model")

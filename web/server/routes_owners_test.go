@@ -422,7 +422,7 @@ func TestOwners(t *testing.T) {
 			clean(t, 200, strings.ReplaceAll(body, leased, ""))
 		},
 	}
-	for _, part := range []string{"input", "output", "stderr", "logs"} {
+	for _, part := range []string{"input", "output", "stderr", "logs", "text"} {
 		rules["GET /v1/jobs/{id}/"+part] = same
 	}
 	rules["DELETE /v1/jobs/{id}/output"] = same

@@ -56,7 +56,8 @@ func TestQueryRules_matchOpenAPI(t *testing.T) {
 // lenientRoutes matches the routes that only warn of an unknown parameter: those of the original API and of a hash
 // job, reads of one thing, and the protocols of workers and runs.
 var lenientRoutes = regexp.MustCompile(`^(PUT /enqueue|POST /pullCompleted|POST /v1/jobs|GET (/v1)?/status|GET /metrics|` +
-	`GET /v1/(history|events|actions/.*|jobs/\{id\}.*)|POST /v1/(runs/.*|jobs/\{id\}/lease)|\w+ /(worker|v1/(work|leases|renewals|contents)).*)$`)
+	`GET /v1/(history|events|actions/.*|jobs/\{id\}(/(checkpoints|receipt|explain|input|output|stderr|logs))?)|` +
+	`POST /v1/(runs/.*|jobs/\{id\}/lease)|\w+ /(worker|v1/(work|leases|renewals|contents)).*)$`)
 
 // Guarantee: applications.
 func TestUnknownParameter_isNeverIgnoredSilently(t *testing.T) {

@@ -513,7 +513,7 @@ func BenchmarkAdmit(b *testing.B) {
 
 // Guarantee: overload.
 func TestRate_leasesHaveTheirOwnAllowance(t *testing.T) {
-	leaseRoute := regexp.MustCompile(`/v1/(work|leases|renewals)|/lease$|/worker/(report|handlers)`)
+	leaseRoute := regexp.MustCompile(`/v1/(work|leases|renewals|texts)|/lease$|/worker/(report|handlers)`)
 	for _, r := range guarded(nil, io.Discard).newRoutes(guardedConfig(nil, io.Discard)) {
 		synctest.Test(t, func(t *testing.T) {
 			s := guarded(func(l *jobs.Limits) { l.Rate = 1 }, io.Discard)

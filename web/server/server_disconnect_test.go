@@ -59,6 +59,7 @@ var validBodies = map[string]string{
 	"POST /v1/leases":              `{"lease":"{ticket}","output":"aGk="}`,
 	"POST /v1/leases/{ticket}/log": `{"stderr":{"offset":0}}`,
 	"POST /v1/renewals":            `{"leases":["{ticket}"]}`,
+	"POST /v1/texts":               `{"parts":[{"lease":"{ticket}","text":"hi"}]}`,
 	"POST /v1/leases/{ticket}":     `{"done":0.5}`,
 	"POST /worker/lease":           `{"worker":{"name":"w","instance":"i","cores":1},"jobs":1,"iterations":9,"wait":5}`,
 	"POST /worker/report":          `{"worker":{"name":"w","instance":"i","cores":1},"reports":[]}`,

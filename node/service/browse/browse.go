@@ -39,6 +39,8 @@ type Config struct {
 	Retention time.Duration
 	// CorePrice returns the fleet's price in dollars per core-hour, or 0 if unknown.
 	CorePrice func() float64
+	// Memory is the machine's memory in bytes, or 0 if unknown. It bounds the live texts.
+	Memory int64
 }
 
 // Browser implements server.Browser. It is safe for concurrent use.
@@ -50,6 +52,7 @@ type Browser struct {
 	stopping chan struct{}  // closed when the context of Run is done
 	running  sync.WaitGroup // the bulk actions in progress
 	relay    logRelay
+	texts    *textStore
 
 	timelines timelineCache
 
@@ -58,12 +61,12 @@ type Browser struct {
 }
 
 func New(cfg Config) *Browser {
-	return &Browser{Config: cfg, stopping: make(chan struct{})}
+	return &Browser{Config: cfg, stopping: make(chan struct{}), texts: newTextStore(cfg.Memory)}
 }
 
 // Queries returns the handlers of the peer's queries, by topic.
 func (b *Browser) Queries() map[string]peersync.QueryHandler {
-	return map[string]peersync.QueryHandler{actionTopic: b.serveAction, logTopic: b.serveLog}
+	return map[string]peersync.QueryHandler{actionTopic: b.serveAction, logTopic: b.serveLog, textTopic: b.serveTexts}
 }
 
 // Admit waits for a slot in which to list or count jobs. See server.Browser.

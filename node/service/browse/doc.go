@@ -15,4 +15,5 @@
 //	timeline.go  the attempts of a run, and their cache
 //	logs.go      reads a job's stdout and stderr
 //	logrelay.go  passes live logs to watchers; locallogs.go does so for local runs
+//	text.go      passes the text that handlers emit to readers at both nodes; textstore.go bounds its memory
 package browse

@@ -81,6 +81,9 @@ var behindCases = []behindCase{
 	{route: "POST /v1/renewals", prepare: func(p *virtualPair) behindRequest {
 		return behindRequest{target: "/v1/renewals", body: fmt.Sprintf(`{"leases":[%q]}`, p.x.leaseNew().Ticket)}
 	}},
+	{route: "POST /v1/texts", prepare: func(p *virtualPair) behindRequest {
+		return behindRequest{target: "/v1/texts", body: fmt.Sprintf(`{"parts":[{"lease":%q,"text":"hi"}]}`, p.x.leaseNew().Ticket)}
+	}},
 	{route: "POST /v1/leases", prepare: func(p *virtualPair) behindRequest {
 		l := p.x.leaseNew()
 		return behindRequest{target: "/v1/leases", body: fmt.Sprintf(`{"lease":%q,"output":"aGk="}`, l.Ticket), hasEffect: hasRank(l.Job.ID, jobs.Completed)}

@@ -28,6 +28,8 @@ type Job struct {
 	Log *command.Tail
 	// IsStarted is set by Pool.Run if a process may have called the job's handler.
 	IsStarted bool
+	// IsTextWhole is set by Pool.Run if the process has sent the job's outcome, and so all text that the handler emitted.
+	IsTextWhole bool
 	// OnCrash is called by Pool.Run if the job's process crashes, unless the pool has killed it. The jobs of a shared
 	// process get the same pointer.
 	OnCrash func(*exec.Crash)
@@ -57,8 +59,9 @@ type outcome struct {
 	traceback []byte
 	crash     *exec.Crash // see process.crash
 
-	isUnstarted bool // the job was cancelled while it waited for its handler to begin
-	isBystander bool // the process was killed because of another job, which was cancelled
+	isUnstarted   bool // the job was cancelled while it waited for its handler to begin
+	isBystander   bool // the process was killed because of another job, which was cancelled
+	isFromProcess bool // the outcome has arrived in a frame
 }
 
 // readOutcome reads the body of a done, fail or snooze frame. After an error, no more frames can be read.

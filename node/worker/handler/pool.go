@@ -232,8 +232,10 @@ func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error)
 		}
 		if isShared && errors.Is(o.err, errCrashed) {
 			needsExclusive = !o.isBystander
+			job.RestartText()
 			continue
 		}
+		job.IsTextWhole = o.isFromProcess
 		job.Log.Append(o.traceback, jobs.MaxStderrBytes)
 		r.Duration = time.Since(r.Start)
 		r.Output, r.MediaType = o.output, o.mediaType

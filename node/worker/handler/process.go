@@ -15,6 +15,7 @@ import (
 
 	"workmanager/jobs/command"
 	"workmanager/node/internal/exec"
+	"workmanager/web/api"
 	"workmanager/web/api/handlerwire"
 )
 
@@ -216,7 +217,7 @@ func (p *process) handleFrame(f handlerwire.Frame, body io.Reader) error {
 	wasSent := 1 <= f.Seq && f.Seq <= p.lastSeq
 	p.mu.Unlock()
 
-	isStatus := f.Type == handlerwire.Progress || f.Type == handlerwire.Begin || f.Type == handlerwire.Wait || f.Type == handlerwire.Start
+	isStatus := slices.Contains([]handlerwire.Type{handlerwire.Progress, handlerwire.Text, handlerwire.Begin, handlerwire.Wait, handlerwire.Start}, f.Type)
 	switch {
 	case f.Type == handlerwire.Hello, f.Type == handlerwire.Job, f.Type == handlerwire.Cancel, f.Type == handlerwire.Started:
 		return fmt.Errorf("%w: unexpected %s", handlerwire.ErrMalformed, f.Type)
@@ -233,6 +234,10 @@ func (p *process) handleFrame(f handlerwire.Frame, body io.Reader) error {
 		default: // a repeated frame
 		}
 		return nil
+	case f.Type == handlerwire.Text:
+		text, err := io.ReadAll(io.LimitReader(body, 2*api.MaxTextBytes)) // more than Emit keeps, so it notices a cut
+		c.job.Emit(string(text))
+		return err
 	case f.Type == handlerwire.Progress:
 		if err := c.job.Progress(f.Done); err != nil {
 			return fmt.Errorf("%w: %w", handlerwire.ErrMalformed, err)
@@ -242,6 +247,7 @@ func (p *process) handleFrame(f handlerwire.Frame, body io.Reader) error {
 
 	o, err := readOutcome(f, body, c.job.TempDir)
 	if err == nil {
+		o.isFromProcess = true
 		p.finishCall(c, o)
 	}
 	return err

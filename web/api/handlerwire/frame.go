@@ -40,6 +40,7 @@ const (
 	Wait     Type = "wait"     // the call waits for an event loop again, until the next Begin
 	Start    Type = "start"    // the job must start at most once, and waits for Started
 	Progress Type = "progress" // Done
+	Text     Type = "text"     // live text follows, in UTF-8
 	Done     Type = "done"     // MediaType; the output follows
 	Fail     Type = "fail"     // Error, Final, RetryAfter; a traceback follows
 	Snooze   Type = "snooze"   // Delay
@@ -47,7 +48,7 @@ const (
 
 func (t Type) isKnown() bool {
 	switch t {
-	case Job, Cancel, Started, Hello, Begin, Wait, Start, Progress, Done, Fail, Snooze:
+	case Job, Cancel, Started, Hello, Begin, Wait, Start, Progress, Text, Done, Fail, Snooze:
 		return true
 	}
 	return false

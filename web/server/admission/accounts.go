@@ -27,11 +27,11 @@ type Place int
 const (
 	PlaceWait    Place = iota // a long poll, a stream, a watched job
 	PlaceBatch                // a batch in progress, which holds buffers and a file of replies
-	PlaceChannel              // a long poll of a channel
+	PlaceChannel              // a long poll of a channel, or a reader of a live text
 	numPlaces
 )
 
-var placeNames = [numPlaces]string{"long polls and streams", "batches", "long polls of channels"}
+var placeNames = [numPlaces]string{"long polls and streams", "batches", "long polls of channels and texts"}
 
 // Traffic is a class of requests with its own allowance of a caller's rate limits. Producers and workers often share a
 // token, and the submits of the former must not cost the latter their leases.

@@ -36,8 +36,8 @@ var pools = [poolCount]struct {
 	poolSmallWork:   {8 << 20, "small requests and responses"},
 	poolLargeWork:   {32 << 20, "large requests and responses"},
 
-	poolChannelBodies: {4 << 20, "request bodies of channels"},
-	poolChannelWork:   {8 << 20, "requests and responses of channels"},
+	poolChannelBodies: {4 << 20, "request bodies of channels and texts"},
+	poolChannelWork:   {8 << 20, "requests and responses of channels and texts"},
 }
 
 const (

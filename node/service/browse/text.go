@@ -1,0 +1,207 @@
+package browse
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"time"
+	"unicode/utf8"
+
+	"workmanager/jobs"
+	"workmanager/jobs/lib/ctxtime"
+	"workmanager/web/api"
+)
+
+// This file passes on the live text that handlers emit. The worker keeps a text until its attempt ends, and each node
+// has a copy. A receipt names the shorter copy, so the worker refills a node that has missed a part or was restarted.
+
+const (
+	textTopic = "text" // the peer query that stores parts; the argument is a list of textPart as JSON
+	// textForwardTimeout is how long an upload waits for the peer.
+	textForwardTimeout = 500 * time.Millisecond
+	// textPause is how long a reader of a running text waits for more, before it also waits for the job's end.
+	textPause = 250 * time.Millisecond
+	// textPageBytes bounds the text of a response or an event, and so the memory that a stalled reader holds.
+	textPageBytes = 16 << 10
+)
+
+// textKey identifies a call of a handler. It includes the ticket, since in a partition two leases may have one number.
+func textKey(attempt int, p *api.TextPart) attemptKey {
+	const callBits = 16 // see api.TextPart.Call
+	return attemptKey{Lease: attempt, Sequence: int64(crc32.ChecksumIEEE([]byte(p.Lease)))<<callBits | int64(p.Call)}
+}
+
+// UploadTexts stores parts of live texts at both nodes. See server.Browser.
+func (b *Browser) UploadTexts(ctx context.Context, parts []api.TextPart) (offsets []int64) {
+	offsets = make([]int64, len(parts))
+	var stored []textPart
+	var indexes []int // of stored, in parts
+	for i := range parts {
+		offsets[i] = api.TextRefused
+		if part, err := b.checkTextPart(ctx, &parts[i]); err == nil {
+			offsets[i] = b.texts.store(&part)
+			if offsets[i] != api.TextRefused {
+				stored = append(stored, part)
+				indexes = append(indexes, i)
+			}
+		}
+	}
+
+	for i, atPeer := range b.forwardTexts(ctx, stored) {
+		if atPeer >= 0 {
+			offsets[indexes[i]] = min(offsets[indexes[i]], atPeer)
+		}
+	}
+	return offsets
+}
+
+// checkTextPart returns an error unless the part's lease is current, and the caller may use it.
+func (b *Browser) checkTextPart(ctx context.Context, p *api.TextPart) (textPart, error) {
+	l, err := b.Tasks.Dispatcher.CurrentLease(ctx, p.Lease)
+	if err != nil {
+		return textPart{}, err
+	}
+	id, attempt, err := b.Store.Leases.ParseTicket(p.Lease) // l.Task lags if the peer has just granted the lease
+	chunk := api.LogChunk{Offset: p.Offset, Data: []byte(p.Text)}
+	return textPart{ID: id, Owner: l.Job.Owner, Key: textKey(attempt, p), Chunk: chunk, Last: p.Last}, err
+}
+
+// forwardTexts is textStore.store at the peer. It returns nil if the peer is down, slow or of an earlier release.
+func (b *Browser) forwardTexts(ctx context.Context, parts []textPart) (offsets []int64) {
+	if len(parts) == 0 || !b.Commit.Pair.Connected() {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, textForwardTimeout)
+	defer cancel()
+	arg, _ := json.Marshal(parts) // only numbers, strings and bytes
+	body, err := b.Commit.Pair.Query(ctx, textTopic, string(arg))
+	if err != nil {
+		return nil
+	}
+	defer body.Close() //nolint:errcheck // read-only
+
+	reply, err := io.ReadAll(body) // to its end, so that the connection is reused
+	if err != nil || json.Unmarshal(reply, &offsets) != nil || len(offsets) != len(parts) {
+		return nil
+	}
+	return offsets
+}
+
+func (b *Browser) serveTexts(_ context.Context, arg string) (io.ReadCloser, error) {
+	var parts []textPart
+	if err := json.Unmarshal([]byte(arg), &parts); err != nil {
+		return nil, jobs.Errorf(jobs.CodeMalformed, "forwarded texts: %v", err)
+	}
+
+	offsets := make([]int64, len(parts))
+	for i := range parts {
+		offsets[i] = b.texts.store(&parts[i])
+	}
+	reply, err := json.Marshal(offsets)
+	return io.NopCloser(bytes.NewReader(reply)), err
+}
+
+// textCursor is how far a reader has read. It is valid at both nodes, and only ever advances.
+type textCursor struct {
+	key    attemptKey
+	offset int64
+}
+
+const textCursorFormat = "%x-%x-%x"
+
+func (c textCursor) String() string {
+	return fmt.Sprintf(textCursorFormat, c.key.Lease, c.key.Sequence, c.offset)
+}
+
+func parseTextCursor(text string) (c textCursor, _ error) {
+	if text == "" {
+		return c, nil
+	}
+	_, err := fmt.Sscanf(text, textCursorFormat, &c.key.Lease, &c.key.Sequence, &c.offset)
+	if err != nil || c.String() != text || c.offset < 0 {
+		return c, jobs.Invalid("query", "after", "value_error.cursor", "invalid cursor %q; pass the cursor of the previous response", jobs.Clip(text))
+	}
+	return c, nil
+}
+
+// Text returns the live text of a job's latest attempt after a cursor. It reads the job before its text, which applies
+// rights and purges. The last part is uploaded before the outcome is reported, so an ended job's text is final.
+func (b *Browser) Text(ctx context.Context, id jobs.ID, after string) (api.JobText, error) {
+	c, err := parseTextCursor(after)
+	if err != nil {
+		return api.JobText{}, err
+	}
+	v, err := b.Commit.Job(ctx, id)
+	if err != nil {
+		return api.JobText{}, err
+	}
+
+	out := api.JobText{State: string(v.State()), Ended: v.Ended()}
+	if v.Purged {
+		b.texts.forget(id)
+		out.Restart, out.Cursor = c.offset > 0, textCursor{key: c.key}.String()
+		return out, nil
+	}
+
+	text := b.texts.read(id)
+	switch {
+	case v.Task == nil: // a hash job
+	case v.Task.Attempt > text.Key.Lease: // this node has no text of the latest attempt
+		text = liveAttempt{Key: attemptKey{Lease: v.Task.Attempt}}
+	case v.Task.Attempt < text.Key.Lease && !v.Ended(): // the text has come from the peer before its lease
+		out.State = string(jobs.StateLeased)
+	}
+
+	switch text.Key.compare(c.key) {
+	case -1: // the reader comes from the other node, which has a later text
+		text = liveAttempt{}
+	case 1:
+		out.Restart = c.offset > 0
+		c = textCursor{key: text.Key}
+	}
+
+	unread := chunkFrom(text.Stdout, c.offset).Data
+	page := cutAtRune(unread, textPageBytes)
+	c.offset += int64(len(page))
+
+	out.Text, out.Cursor = string(page), c.String()
+	out.Ended = out.Ended && len(page) == len(unread)
+	out.Whole = out.Ended && text.Ended && c.offset == text.Stdout.End()
+	return out, nil
+}
+
+// cutAtRune returns the longest start of text that has at most limit bytes, and splits no character.
+func cutAtRune(text []byte, limit int) []byte {
+	if len(text) <= limit {
+		return text
+	}
+	end := limit
+	for end > limit-utf8.UTFMax && !utf8.RuneStart(text[end]) {
+		end--
+	}
+	return text[:end]
+}
+
+// AwaitText waits until a job's text follows a cursor, or the job has ended. See server.Browser.
+func (b *Browser) AwaitText(ctx context.Context, id jobs.ID, after string, wait time.Duration) {
+	c, _ := parseTextCursor(after) // Text has returned it
+	ctx, wake := context.WithTimeout(ctx, wait)
+	defer wake()
+	defer b.texts.onChange(id, wake)()
+
+	text := b.texts.read(id)
+	order := text.Key.compare(c.key)
+	if order > 0 || order == 0 && text.Stdout.End() > c.offset {
+		return
+	}
+
+	isRunning := text.Key.Lease > 0 && !text.Ended
+	if isRunning && ctxtime.Sleep(ctx, textPause) != nil { // more text usually comes first, which saves a read of the job
+		return
+	}
+	_, _ = b.Queue.Job(ctx, id, wait) // Text reads the job again, and reports any error
+}
