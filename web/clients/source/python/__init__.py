@@ -20,7 +20,7 @@ from .client import Client
 from .errors import Error, JobFailed, Permanent, Retry, Snooze, SubmitFailed, Unavailable
 from .execution import Attempt, Handler
 from .fake import FakeClient
-from .models import Action, Counts, Filter, Job, Schedule, ScheduleSlot, Submission
+from .models import Action, Counts, Filter, Job, Schedule, ScheduleSlot, Submission, TextUpdate
 
 __version__ = "0.19.0"
 
@@ -42,6 +42,7 @@ __all__ = [
     "Snooze",
     "Submission",
     "SubmitFailed",
+    "TextUpdate",
     "Unavailable",
 ]
 

@@ -34,6 +34,7 @@ _PAUSE_PER_WAIT = 0.01  # for each such wait, so that together they poll 100 tim
 _LAST_POLL = 1.0  # after the timeout of a wait, for the response to its last poll
 
 _CALL_THREADS = 64  # for submits and other short calls; it bounds a gathered batch
+_FOLLOW_THREADS = 1000  # one for each follow_async
 _LONG_POLLS = 32
 _READ_THREADS = 8  # for the polls of further waits
 
@@ -195,6 +196,7 @@ class _Pools:
 
     def __init__(self, retry_for: float) -> None:
         self.calls = _Pool(_CALL_THREADS, retry_for)
+        self.follows = _Pool(_FOLLOW_THREADS, retry_for)
         self._reads = _Pool(_LONG_POLLS + _READ_THREADS, retry_for)
         self._long_polls = threading.Semaphore(_LONG_POLLS)
         self._numbers = itertools.count()

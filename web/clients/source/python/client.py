@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, tzinfo
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Union, cast, overload
@@ -44,7 +44,7 @@ from .execution import (
 )
 from .follow_ups import _current_parent, _submit_headers, _take_follow_up
 from .handler_process import _HandlerProcess
-from .models import Action, Counts, Duration, Filter, Job, Schedule, Submission, _HeadersFunction
+from .models import Action, Counts, Duration, Filter, Job, Schedule, Submission, TextUpdate, _HeadersFunction
 from .options import (
     _action_filter,
     _arg_list,
@@ -56,6 +56,7 @@ from .options import (
     _reject_filter,
 )
 from .signals import _signals
+from .texts import _Follow
 from .transport import (
     _RESPONSE_TIMEOUT,
     _check_url,
@@ -257,6 +258,23 @@ class Client:
     async def output_async(self, job: Job | str, timeout: Duration | None = None) -> bytes:
         """Like output. It waits as wait_async does."""
         return await self._await_end(job, timeout, self._output_of_ended)
+
+    def follow(self, job: Job | str, timeout: Duration | None = None) -> Iterator[TextUpdate]:
+        """Yield the text that a job's handler emits, from its start, until the job has ended or TimeoutError.
+
+        The text is a preview, so call output afterwards.
+        """
+        follow = _Follow(self._transport, job, timeout)
+        while not follow.has_ended:
+            if update := follow.poll():
+                yield update
+
+    async def follow_async(self, job: Job | str, timeout: Duration | None = None) -> AsyncIterator[TextUpdate]:
+        """Like follow. Each call takes one of 1,000 threads, which no other call uses."""
+        follow = _Follow(self._transport, job, timeout)
+        while not follow.has_ended:
+            if update := await self._pools().follows.run(follow.poll):
+                yield update
 
     def jobs(self, *, limit: int | None = None, **where: Unpack[Filter]) -> Iterator[Job]:
         """Yield the jobs that match a filter, or all jobs, oldest first."""

@@ -40,6 +40,7 @@ _UNWIND_TIMEOUT = 1.0  # for cancelled handlers to return, before their jobs are
 
 _MAX_KINDS = 64
 _MAX_INLINE_OUTPUT = 64 << 10
+_MAX_TEXT = 1 << 20  # the bytes that one call of a handler may emit
 
 # A node's limits, which FakeClient enforces.
 _MIN_RETRY_DELAY = 0.001  # a node takes 0 for the usual backoff
@@ -76,6 +77,9 @@ class Attempt:
     headers: dict[str, str] = field(default_factory=dict, repr=False)
     """The headers of the submit, such as a trace context."""
     _unsent_progress: deque[float] = field(default_factory=lambda: deque(maxlen=1), init=False, repr=False)
+    _emitted: bytearray = field(default_factory=bytearray, init=False, repr=False)  # UTF-8; cut if beyond _MAX_TEXT
+    _framed_bytes: int = field(default=0, init=False, repr=False)  # of _emitted, which a handler process has sent
+    _on_first_text: Callable[[], None] | None = field(default=None, init=False, repr=False)
     # workmanager_django uses these three. The hook may be called twice, and must not block or raise.
     _is_logged: bool = field(default=False, init=False, repr=False)  # the handler logs its failure or timeout
     _timeout_reason: str = field(default="", init=False, repr=False)
@@ -101,6 +105,16 @@ class Attempt:
         if not 0 <= fraction <= 1:
             raise ValueError(f"progress must be from 0 to 1, not {fraction!r}")
         self._unsent_progress.append(float(fraction))
+
+    def emit(self, text: str | None) -> None:
+        """Add to the text that Client.follow yields while the job runs. It never blocks or fails, and ignores None."""
+        size = len(self._emitted)
+        if text is None or size > _MAX_TEXT:
+            return
+
+        self._emitted.extend(str(text).encode(errors="replace")[: _MAX_TEXT + 4 - size])  # with a whole character more
+        if size == 0 and self._emitted and self._on_first_text:
+            self._on_first_text()
 
     def _log_template(self, text: str) -> str:
         """Return a log template that takes the job's ID first. It contains the kind, since trackers group by it."""

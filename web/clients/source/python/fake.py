@@ -7,7 +7,7 @@ import math
 import re
 import threading
 import uuid
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from functools import partial
@@ -20,6 +20,7 @@ from .encoding import _new_key, _parse_delay
 from .errors import Error, Snooze, _invalid
 from .execution import (
     _MAX_RETRY_DELAY,
+    _MAX_TEXT,
     _UNWIND_TIMEOUT,
     Attempt,
     Handler,
@@ -34,7 +35,7 @@ from .execution import (
     _WorkerConfig,
 )
 from .follow_ups import _current_parent
-from .models import Action, Duration, Job, Schedule, Submission, _HeadersFunction, _is_due
+from .models import Action, Duration, Job, Schedule, Submission, TextUpdate, _HeadersFunction, _is_due
 from .options import (
     _MAX_PRIORITY,
     _check_grouping,
@@ -76,6 +77,7 @@ class _FakeJob:
     last_error: str = ""  # set while a node would delay the retry
     was_retried: bool = False
     output: bytes = b""
+    emitted: bytes = b""  # by the last attempt
     call: _Call | None = None  # the running attempt
 
 
@@ -124,6 +126,19 @@ class FakeClient(Client):
         if "finished_at" not in entry.job:
             raise TimeoutError(f"job {entry.job['id']} is still {entry.job['state']}; call drain() first")
         return entry.job.copy()
+
+    def follow(self, job: Job | str, timeout: Duration | None = None) -> Iterator[TextUpdate]:
+        """Run the job as wait does, and yield the text of its last attempt in one update."""
+        yield self._last_update(self.wait(job, timeout))
+
+    async def follow_async(self, job: Job | str, timeout: Duration | None = None) -> AsyncIterator[TextUpdate]:
+        yield await self._await_end(job, timeout, self._last_update)
+
+    def _last_update(self, job: Job) -> TextUpdate:
+        emitted = b"" if "purged" in job else self._find(job).emitted
+        text = emitted[:_MAX_TEXT].decode(errors="ignore")
+        is_whole = 0 < len(emitted) <= _MAX_TEXT and job["state"] != "cancelled"
+        return TextUpdate(text, text, restart=False, state=job["state"], ended=True, whole=is_whole)
 
     def schedules(self) -> list[Schedule]:
         """Return the schedules that were set. They submit a job only in run_schedule."""
@@ -524,6 +539,7 @@ class FakeClient(Client):
             _drop_tracebacks(outcome)
         with self._lock:
             entry.call = None
+            entry.emitted = bytes(call.job._emitted)
             if job["state"] == "cancelled":
                 return
             job["state"] = "queued"

@@ -180,7 +180,7 @@ class _HandlerProcess:
             self._abort(reader)
 
     def _progress_loop(self, reader: Future[None]) -> None:
-        """Send progress until the frames have ended and all jobs have their outcomes."""
+        """Send progress and text until the frames have ended and all jobs have their outcomes."""
         while not self.is_aborted and (self._calls or not reader.done()):
             time.sleep(_TICK)
             if any(slot.done() and slot.exception() for slot in self._slots):
@@ -194,6 +194,12 @@ class _HandlerProcess:
             for seq, call in self._calls.copy().items():
                 if call.job._unsent_progress:
                     self._send(type="progress", seq=seq, done=call.job._unsent_progress.pop())
+                self._send_text(seq, call.job)
+
+    def _send_text(self, seq: int, job: Attempt) -> None:
+        if text := job._emitted[job._framed_bytes :]:
+            job._framed_bytes += len(text)
+            self._send(bytes(text), type="text", seq=seq)
 
     def _refuse_jobs(self) -> None:
         """End the frames after those that have arrived."""
@@ -314,6 +320,7 @@ class _HandlerProcess:
         _flush_output()
         with self._sending:
             if self._calls.pop(seq, None):
+                self._send_text(seq, call.job)
                 self._send(seq=seq, **frame)
 
     def _send(self, body: bytes = b"", **frame: object) -> None:

@@ -48,6 +48,9 @@ class _Lease:
     not_found_at: float  # when the lookup of _Worker.lease_headers found nothing, or -inf
     stuck_at: float = math.inf  # when a cancelled handler is logged as stuck
     on_start: _StartCallback | None = None  # set while Attempt._start waits for the node
+    text_offset: int = 0  # as far as the nodes have the emitted text
+    text_tried_at: float = -math.inf
+    is_text_refused: bool = False
 
     @property
     def job(self) -> Attempt:

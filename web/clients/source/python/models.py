@@ -198,5 +198,21 @@ class Submission(NamedTuple):
     options: dict[str, Any]
 
 
+class TextUpdate(NamedTuple):
+    """A change of the text that a job's handler emits, or the job's end."""
+
+    text: str
+    """All text of the handler's latest call so far."""
+    added: str
+    """The end of text that is new."""
+    restart: bool
+    """The text of earlier updates is void, as after a retry."""
+    state: str
+    ended: bool
+    """The job has ended, and this is the last update."""
+    whole: bool
+    """With ended: text is known to be all that the handler's last call has emitted."""
+
+
 def _is_due(job: Job) -> bool:
     return job["state"] == "queued" and "delayed" not in job

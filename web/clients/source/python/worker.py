@@ -35,6 +35,7 @@ from .execution import (
 )
 from .leasing import _LEASE_POLL, _KindRotation, _Lease, _new_lease, _Report
 from .renewals import _Renewals
+from .texts import _TextSender
 from .transport import _TEMPORARY_STATUSES, _parse_object, _Request
 from .values import _Content
 
@@ -59,7 +60,7 @@ _OnTickets = Callable[[Collection[str]], None]
 
 
 class _Worker:
-    """The state of Client.work: a thread per slot, and one each to lease, renew, report and send progress."""
+    """The state of Client.work: a thread per slot, and one each to lease, renew, report, and send progress and text."""
 
     def __init__(self, client: Client, config: _WorkerConfig, new_runner: _NewRunner) -> None:
         self.signals = 0  # how many have arrived
@@ -81,6 +82,7 @@ class _Worker:
         self._error: Exception | None = None  # why the worker cannot continue
         self._stopping = threading.Event()
         self._closed = threading.Event()
+        self._texts = _TextSender(self._transport, self._running_leases, self._closed)
         self._ready: SimpleQueue[_Lease | None] = SimpleQueue()
         self._lock = threading.RLock()  # guards the fields below
         self._may_lease = threading.Condition(self._lock)
@@ -94,7 +96,7 @@ class _Worker:
 
     def run(self) -> None:
         try:
-            for loop in self._renew_loop, self._progress_loop, self._report_loop:
+            for loop in self._renew_loop, self._progress_loop, self._texts.send_loop, self._report_loop:
                 self._start(loop)
             leasing = self._new_thread(self._lease_loop)
             try:
@@ -108,6 +110,7 @@ class _Worker:
         finally:
             self._stop_leasing()
             self._closed.set()
+            self._texts.wake()
             with self._lock:
                 self._may_report.notify()
         if self._error:
@@ -344,6 +347,7 @@ class _Worker:
             self._running.update(leases)
             for lease in leases:
                 lease.job._worker = self
+                lease.job._on_first_text = self._texts.wake
             return True
 
     def _slot_loop(self) -> None:
@@ -383,6 +387,7 @@ class _Worker:
     def _finish(self, lease: _Lease, outcome: _Outcome) -> None:
         if not self._settle(lease):
             return
+        self._texts.flush(lease)
         if isinstance(outcome, _Content):
             if len(outcome.body) <= _MAX_INLINE_OUTPUT:
                 self._report(lease, output=_base64(outcome.body), type=outcome.media_type)
