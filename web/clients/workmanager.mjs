@@ -195,6 +195,19 @@ import { inspect, types } from "node:util";
  * @property {() => Payload} json Returns the input as a JSON value, or undefined if it is empty.
  * @property {AbortSignal} signal Aborted when the handler should return. Its result is then discarded.
  * @property {(fraction: number) => void} progress Reports how much is done, from 0 to 1. It never blocks.
+ * @property {(text: string | null | undefined) => void} emit Adds to the text that Client.follow yields while the job runs.
+ *   It never blocks or fails.
+ */
+
+/**
+ * A change of the text that a job's handler emits, or the job's end.
+ * @typedef {object} TextUpdate
+ * @property {string} text All text of the handler's latest call so far.
+ * @property {string} added The end of text that is new.
+ * @property {boolean} restart The text of earlier updates is void, as after a retry.
+ * @property {Job["state"]} state
+ * @property {boolean} ended The job has ended, and this is the last update.
+ * @property {boolean} whole With ended: text is known to be all that the handler's last call has emitted.
  */
 
 /**
@@ -2511,6 +2524,206 @@ function isRefusal(error) {
   return ![0, ...TEMPORARY_STATUSES, ...NODE_STATUSES].includes(error.status) && !(error instanceof Unavailable);
 }
 
+// ---- web/clients/source/javascript/texts.mjs
+// The live text of jobs: a worker's uploads, and a reader's polls.
+
+const TEXT_INTERVAL = 0.1; // between uploads, unless a text begins or ends
+const TEXT_REPEAT = 2; // between the uploads of a silent or refused text; they refill a node that has restarted
+const TEXT_FLUSH_WAIT = 1; // how long an outcome waits for the end of its text
+const TEXT_POLL = 5;
+
+const MAX_TEXT = 1 << 20; // in bytes, for one call of a handler
+const MAX_TEXT_UPLOAD = 128 << 10;
+const MAX_TEXT_PARTS = 1000;
+
+/**
+ * Returns Attempt.emit. It passes on whole characters, and stops just beyond MAX_TEXT, so that the cut shows.
+ * @param {(text: string) => void} onText
+ */
+function newEmit(onText) {
+  let room = MAX_TEXT + 1; // a code unit takes at least a byte
+  let surrogate = ""; // the first half of a character
+  return (/** @type {unknown} */ chunk) => {
+    const text = `${surrogate}${chunk ?? ""}`;
+    surrogate = /^[\ud800-\udbff]/.test(text.slice(-1)) ? text.slice(-1) : "";
+    const kept = text.slice(0, Math.min(text.length - surrogate.length, room));
+    room -= kept.length;
+    if (kept) onText(kept);
+  };
+}
+
+/** What a handler has emitted, and how much of it the nodes have. */
+class LiveText {
+  /** Not yet encoded. */
+  added = "";
+  bytes = Buffer.alloc(0);
+  offset = 0;
+  triedAt = -Infinity;
+  isRefused = false;
+  /** @type {((value?: unknown) => void) | undefined} Set once the handler has returned. */
+  onFlushed;
+
+  /** Returns how many bytes the nodes lack. */
+  backlog() {
+    if (this.added) this.bytes = Buffer.concat([this.bytes, Buffer.from(this.added)]);
+    this.added = "";
+    return this.bytes.length - this.offset;
+  }
+
+  /**
+   * Returns the whole characters that the nodes lack, up to room bytes.
+   * @param {number} room
+   */
+  unsent(room = Infinity) {
+    let end = Math.min(this.offset + Math.min(this.backlog(), room), MAX_TEXT);
+    while (end > this.offset && (this.bytes[end] & 0xc0) === 0x80) end--; // a continuation byte
+    return this.bytes.subarray(this.offset, end);
+  }
+}
+
+/** Uploads the texts of a worker's jobs, all in one request. Its loop runs while there are any. */
+class TextSender {
+  #request;
+  #transport;
+  /** @type {Map<string, LiveText>} By ticket. */
+  #texts = new Map();
+  #isRunning = false;
+  /** @type {(value?: unknown) => void} Ends the pause after the current or the last upload. */
+  #hurry = () => {};
+
+  /**
+   * @param {Transport["request"]} request
+   * @param {Transport} transport
+   */
+  constructor(request, transport) {
+    this.#request = request;
+    this.#transport = transport;
+  }
+
+  /**
+   * @param {string} ticket
+   * @param {string} added
+   */
+  add(ticket, added) {
+    let text = this.#texts.get(ticket);
+    if (!text) {
+      text = new LiveText();
+      this.#texts.set(ticket, text);
+      if (this.#isRunning) this.#hurry();
+      else this.#loop();
+    }
+    text.added += added;
+  }
+
+  /** @param {string} ticket */
+  drop(ticket) {
+    this.#texts.delete(ticket);
+  }
+
+  /**
+   * Sends the rest of the text of a handler that has returned. Without a text there is nothing to await.
+   * @param {string} ticket
+   */
+  flush(ticket) {
+    const text = this.#texts.get(ticket);
+    if (!text) return undefined;
+    this.#hurry();
+    return waitForCall(TEXT_FLUSH_WAIT, (done) => (text.onFlushed = done)).then(() => this.drop(ticket));
+  }
+
+  async #loop() {
+    this.#isRunning = true;
+    while (this.#texts.size > 0) {
+      await nextTurn(); // a text that begins and ends at once needs only one request
+      const pause = waitForCall(TEXT_INTERVAL, (done) => (this.#hurry = done));
+      await this.#sendDue();
+      await pause;
+    }
+    this.#isRunning = false;
+  }
+
+  /** Uploads the parts that are due. The shortest go first, so that one long text delays no other. */
+  async #sendDue() {
+    const due = [];
+    let room = MAX_TEXT_UPLOAD;
+    for (const [lease, text] of [...this.#texts].sort(([, x], [, y]) => x.backlog() - y.backlog())) {
+      const bytes = text.unsent(room);
+      const hasNews = bytes.length > 0 && !text.isRefused;
+      const isDue = hasNews || text.onFlushed || now() >= text.triedAt + TEXT_REPEAT;
+      if (!isDue || due.length === MAX_TEXT_PARTS) continue;
+      room -= bytes.length;
+      const last = Boolean(text.onFlushed) && bytes.length === text.backlog();
+      due.push({ text, onFlushed: text.onFlushed, part: { lease, offset: text.offset, text: String(bytes), last } });
+    }
+    if (due.length === 0) return;
+
+    const offsets = await this.#upload(due.map(({ part }) => part));
+    for (const [index, { text, onFlushed }] of due.entries()) {
+      text.triedAt = now();
+      text.isRefused = !(offsets[index] >= 0);
+      if (!text.isRefused) text.offset = offsets[index];
+      if (text.isRefused || text.unsent().length === 0) onFlushed?.();
+      else if (onFlushed) this.#hurry();
+    }
+  }
+
+  /**
+   * Returns the offset at which to continue each part's text, or none after an error.
+   * @param {object[]} parts
+   * @returns {Promise<number[]>}
+   */
+  async #upload(parts) {
+    const options = { body: JSON.stringify({ parts }), headers: { "Content-Type": "application/json" }, retryFor: 0 };
+    try {
+      return [...(await this.#request("POST", "/v1/texts", { ...options, parse: objectWith("offsets") })).offsets];
+    } catch (error) {
+      const isRefusal = error instanceof WorkmanagerError && error.status; // the transport logs an outage
+      if (isRefusal) this.#transport.warnOfRefusal(error, `cannot send emitted text: ${error.message}`);
+      return [];
+    }
+  }
+}
+
+/**
+ * Waits until the function that register gets is called, but at most for the given time.
+ * @param {number} seconds
+ * @param {(done: (value?: unknown) => void) => void} register
+ */
+async function waitForCall(seconds, register) {
+  let timeout;
+  await new Promise((resolve) => {
+    timeout = setTimeout(resolve, seconds * 1000);
+    register(resolve);
+  });
+  clearTimeout(timeout);
+}
+
+/**
+ * Implements Client.follow.
+ * @param {Transport} transport
+ * @param {Job | string} job
+ * @param {number} timeout
+ * @param {AbortSignal} [signal]
+ * @returns {AsyncGenerator<TextUpdate, void>}
+ */
+async function* followText(transport, job, timeout, signal) {
+  const path = `${jobPath(job)}/text`;
+  const deadline = now() + timeout;
+  let text = "";
+  let page;
+  while (!page?.ended) {
+    const left = Math.max(deadline - now(), 0);
+    /** @type {object} */
+    const poll = { query: { after: page?.cursor }, wait: Math.min(left, TEXT_POLL), retryFor: Math.min(left, transport.retryFor) };
+    page = await withOwnSignal(signal, (own) => transport.request("GET", path, { ...poll, signal: own, parse: objectWith("cursor") }));
+
+    const { text: added, restart, state, ended, whole } = page;
+    if (left === 0 && (state === "queued" || state === "leased")) throw timeoutError(`the job is still ${state} after ${timeout} s`);
+    text = (restart ? "" : text) + added;
+    if (added || restart || ended) yield { text, added, restart, state, ended, whole };
+  }
+}
+
 // ---- web/clients/source/javascript/execution.mjs
 // Runs one attempt of a handler and classifies its outcome.
 
@@ -2581,8 +2794,9 @@ function handlerMap(handlers) {
  * @param {Buffer} input
  * @param {AbortController} controller
  * @param {(fraction: number) => void} onProgress
+ * @param {(text: string) => void} onText
  */
-function newAttempt(info, input, controller, onProgress) {
+function newAttempt(info, input, controller, onProgress, onText) {
   /** @type {Attempt} */
   const job = {
     id: info.id,
@@ -2611,6 +2825,7 @@ function newAttempt(info, input, controller, onProgress) {
       }
       onProgress(fraction);
     },
+    emit: newEmit(onText),
   };
   return job;
 }
@@ -2947,6 +3162,7 @@ class Worker {
   #isLeasing = true;
   #isServed = false; // a lease request has succeeded
   #demand;
+  #texts;
   /** @type {Lease[]} The jobs that wait for a slot, oldest first. */
   #waiting = [];
   /** Whether a waiting job was released since the last lease request began. No later job may overtake it. */
@@ -2975,6 +3191,7 @@ class Worker {
     this.#transport = transport;
     this.#config = config;
     this.#demand = new Demand(config.concurrency);
+    this.#texts = new TextSender(this.#request, transport);
   }
 
   async run() {
@@ -3169,7 +3386,9 @@ class Worker {
     const attempt = leased.run_attempt ?? leased.attempt;
     const info = { id, kind: action.kind, name, attempt, args: action.args, timeout: needs.timeout, retries_left, group, label, headers };
     const input = Buffer.from(leased.input ?? "", "base64");
-    const job = newAttempt(info, input, controller, (fraction) => (lease.progress = fraction));
+    const job = newAttempt(info, input, controller, (fraction) => (lease.progress = fraction), (text) => {
+      if (this.#running.has(lease.ticket)) this.#texts.add(lease.ticket, text);
+    });
     /** @type {Lease} */
     const lease = {
       ticket: leased.lease,
@@ -3251,6 +3470,8 @@ class Worker {
     const result = await lease.execution.run();
     if (!this.#settle(lease)) return;
     lease.deadline = Infinity; // a slow upload is not a stuck handler
+    const flushing = this.#texts.flush(lease.ticket);
+    if (flushing) await flushing;
     if ("error" in result) {
       this.#report(lease, failureOutcome(lease.execution, result.error));
     } else if (result.body.length <= MAX_INLINE_OUTPUT) {
@@ -3318,6 +3539,7 @@ class Worker {
    */
   #cancel(lease, reason) {
     if (!this.#settle(lease)) return false;
+    this.#texts.drop(lease.ticket);
     this.#transport.warn(`${jobLabel(lease.job)}: cancelling attempt ${lease.job.attempt}: ${reason}`);
     lease.warnAt = now() + UNWIND_TIMEOUT;
     lease.controller.abort(new Error(reason));
@@ -3604,6 +3826,8 @@ class HandlerProcess {
     const job = newAttempt(frame, input, controller, (fraction) => {
       call.progress = fraction;
       if (now() >= call.progressDue) this.#sendProgress(seq, call); // the handler may be blocking the ticker
+    }, (text) => {
+      if (this.#calls.has(seq)) this.#send({ type: "text", seq, body: Buffer.from(text) });
     });
     const execution = new Execution(handler, job, this.#config, this.#warn);
     /** @type {HandlerCall} */
@@ -3814,6 +4038,18 @@ export class Client {
     const ended = await this.wait(job, options);
     if (ended.state !== "completed") throw new JobFailed(ended);
     return withOwnSignal(options.signal, (signal) => this.#transport.request("GET", `${jobPath(job)}/output`, { signal }));
+  }
+
+  /**
+   * Yields the text that a job's handler emits, from its start, until the job has ended. At the timeout it throws a
+   * TimeoutError. The text is a preview, so call output afterwards.
+   * @param {Job | string} job
+   * @param {{timeout?: Duration, signal?: AbortSignal}} [options]
+   * @returns {AsyncGenerator<TextUpdate, void>}
+   */
+  async *follow(job, { timeout = Infinity, signal, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    yield* followText(this.#transport, job, optionSeconds("timeout", timeout), signal);
   }
 
   /**
@@ -4286,6 +4522,7 @@ const STATES = [...JOB_STATES, ...WAITING_STATES];
  * @property {boolean} hasDelay Whether the first attempt was put off.
  * @property {string} [lastError] Set while a node would delay the retry.
  * @property {boolean} [wasRetried]
+ * @property {LiveText} [text] What the latest attempt has emitted.
  * @property {AbortController} [controller] Cancels the latest attempt.
  * @property {Promise<void>} [running] The end of the latest attempt.
  */
@@ -4472,6 +4709,18 @@ export class FakeClient extends Client {
     if (ended.state !== "completed") throw new JobFailed(ended);
     if (ended.purged) throw new WorkmanagerError(`job ${ended.id} was purged`, 409, "not_completed");
     return Buffer.from(this.#find(job).output);
+  }
+
+  /**
+   * Runs the job as wait does, and yields the text of its last attempt in one update.
+   * @type {Client["follow"]}
+   */
+  async *follow(job, options) {
+    const { state, purged } = await this.wait(job, options);
+    const emitted = (!purged && this.#find(job).text) || new LiveText();
+    const text = String(emitted.unsent());
+    const whole = text !== "" && emitted.unsent().length === emitted.backlog() && state !== "cancelled";
+    yield { text, added: text, restart: false, state, ended: true, whole };
   }
 
   /**
@@ -4744,7 +4993,9 @@ export class FakeClient extends Client {
     const timeout = parseDelay(query.timeout ?? 0) || undefined;
     const info = { id: job.id, kind: job.kind, name: job.name, attempt: job.attempts, args: query.arg, timeout };
     const details = { retries_left: entry.retries - entry.failures, group: job.group, label: job.labels?.[0], headers: entry.headers };
-    const attempt = newAttempt({ ...info, ...details }, Buffer.from(entry.input), entry.controller, () => {});
+    const text = new LiveText();
+    entry.text = text;
+    const attempt = newAttempt({ ...info, ...details }, Buffer.from(entry.input), entry.controller, () => {}, (added) => (text.added += added));
     const execution = new Execution(handler, attempt, { context: captureContext(), onError: this.#onError.get(job.kind) }, warnOnStderr);
     const result = await execution.run();
     if (entry.controller.signal.aborted) return;

@@ -21,13 +21,14 @@ import {
   scheduleSpec,
 } from "./options.mjs";
 import { withOwnSignal } from "./signals.mjs";
+import { followText } from "./texts.mjs";
 import { splitNodes, Transport } from "./transport.mjs";
 import { Worker } from "./worker.mjs";
 
 /** @import { Buffer } from "node:buffer" */
 /** @import { Action, ActionOptions, Counts, Duration, Filter, FilterArgument, Handler, Handlers, Job } from "./models.mjs" */
 /** @import { JobHeaders, RescheduleOptions, Schedule, ScheduleOptions, SubmitArguments } from "./models.mjs" */
-/** @import { NewJob, SubmitOptions, WorkOptions } from "./models.mjs" */
+/** @import { NewJob, SubmitOptions, TextUpdate, WorkOptions } from "./models.mjs" */
 /** @import { FilterParams, Start } from "./options.mjs" */
 
 const POLL = 5; // the long poll for a job's end or the feed
@@ -163,6 +164,18 @@ export class Client {
     const ended = await this.wait(job, options);
     if (ended.state !== "completed") throw new JobFailed(ended);
     return withOwnSignal(options.signal, (signal) => this.#transport.request("GET", `${jobPath(job)}/output`, { signal }));
+  }
+
+  /**
+   * Yields the text that a job's handler emits, from its start, until the job has ended. At the timeout it throws a
+   * TimeoutError. The text is a preview, so call output afterwards.
+   * @param {Job | string} job
+   * @param {{timeout?: Duration, signal?: AbortSignal}} [options]
+   * @returns {AsyncGenerator<TextUpdate, void>}
+   */
+  async *follow(job, { timeout = Infinity, signal, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    yield* followText(this.#transport, job, optionSeconds("timeout", timeout), signal);
   }
 
   /**

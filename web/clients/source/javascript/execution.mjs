@@ -20,6 +20,7 @@ import {
 } from "./errors.mjs";
 import { withFollowUps } from "./follow_ups.mjs";
 import { checkCallback, checkKind, DAY, rejectUnknown } from "./options.mjs";
+import { newEmit } from "./texts.mjs";
 import { encode, parseValue, resultToJSON } from "./values.mjs";
 
 /** @import { Attempt, Duration, Handler, WorkOptions } from "./models.mjs" */
@@ -91,8 +92,9 @@ export function handlerMap(handlers) {
  * @param {Buffer} input
  * @param {AbortController} controller
  * @param {(fraction: number) => void} onProgress
+ * @param {(text: string) => void} onText
  */
-export function newAttempt(info, input, controller, onProgress) {
+export function newAttempt(info, input, controller, onProgress, onText) {
   /** @type {Attempt} */
   const job = {
     id: info.id,
@@ -121,6 +123,7 @@ export function newAttempt(info, input, controller, onProgress) {
       }
       onProgress(fraction);
     },
+    emit: newEmit(onText),
   };
   return job;
 }

@@ -40,6 +40,7 @@ import {
   submitKey,
   submitQuery,
 } from "./options.mjs";
+import { LiveText } from "./texts.mjs";
 import { encode } from "./values.mjs";
 
 /** @import { ActionName, JobAccess } from "./client.mjs" */
@@ -65,6 +66,7 @@ const STATES = [...JOB_STATES, ...WAITING_STATES];
  * @property {boolean} hasDelay Whether the first attempt was put off.
  * @property {string} [lastError] Set while a node would delay the retry.
  * @property {boolean} [wasRetried]
+ * @property {LiveText} [text] What the latest attempt has emitted.
  * @property {AbortController} [controller] Cancels the latest attempt.
  * @property {Promise<void>} [running] The end of the latest attempt.
  */
@@ -251,6 +253,18 @@ export class FakeClient extends Client {
     if (ended.state !== "completed") throw new JobFailed(ended);
     if (ended.purged) throw new WorkmanagerError(`job ${ended.id} was purged`, 409, "not_completed");
     return Buffer.from(this.#find(job).output);
+  }
+
+  /**
+   * Runs the job as wait does, and yields the text of its last attempt in one update.
+   * @type {Client["follow"]}
+   */
+  async *follow(job, options) {
+    const { state, purged } = await this.wait(job, options);
+    const emitted = (!purged && this.#find(job).text) || new LiveText();
+    const text = String(emitted.unsent());
+    const whole = text !== "" && emitted.unsent().length === emitted.backlog() && state !== "cancelled";
+    yield { text, added: text, restart: false, state, ended: true, whole };
   }
 
   /**
@@ -523,7 +537,9 @@ export class FakeClient extends Client {
     const timeout = parseDelay(query.timeout ?? 0) || undefined;
     const info = { id: job.id, kind: job.kind, name: job.name, attempt: job.attempts, args: query.arg, timeout };
     const details = { retries_left: entry.retries - entry.failures, group: job.group, label: job.labels?.[0], headers: entry.headers };
-    const attempt = newAttempt({ ...info, ...details }, Buffer.from(entry.input), entry.controller, () => {});
+    const text = new LiveText();
+    entry.text = text;
+    const attempt = newAttempt({ ...info, ...details }, Buffer.from(entry.input), entry.controller, () => {}, (added) => (text.added += added));
     const execution = new Execution(handler, attempt, { context: captureContext(), onError: this.#onError.get(job.kind) }, warnOnStderr);
     const result = await execution.run();
     if (entry.controller.signal.aborted) return;

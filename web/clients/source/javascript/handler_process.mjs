@@ -148,6 +148,8 @@ export class HandlerProcess {
     const job = newAttempt(frame, input, controller, (fraction) => {
       call.progress = fraction;
       if (now() >= call.progressDue) this.#sendProgress(seq, call); // the handler may be blocking the ticker
+    }, (text) => {
+      if (this.#calls.has(seq)) this.#send({ type: "text", seq, body: Buffer.from(text) });
     });
     const execution = new Execution(handler, job, this.#config, this.#warn);
     /** @type {HandlerCall} */

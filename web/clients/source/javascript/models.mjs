@@ -164,6 +164,19 @@
  * @property {() => Payload} json Returns the input as a JSON value, or undefined if it is empty.
  * @property {AbortSignal} signal Aborted when the handler should return. Its result is then discarded.
  * @property {(fraction: number) => void} progress Reports how much is done, from 0 to 1. It never blocks.
+ * @property {(text: string | null | undefined) => void} emit Adds to the text that Client.follow yields while the job runs.
+ *   It never blocks or fails.
+ */
+
+/**
+ * A change of the text that a job's handler emits, or the job's end.
+ * @typedef {object} TextUpdate
+ * @property {string} text All text of the handler's latest call so far.
+ * @property {string} added The end of text that is new.
+ * @property {boolean} restart The text of earlier updates is void, as after a retry.
+ * @property {Job["state"]} state
+ * @property {boolean} ended The job has ended, and this is the last update.
+ * @property {boolean} whole With ended: text is known to be all that the handler's last call has emitted.
  */
 
 /**

@@ -10,6 +10,7 @@ import { isTooLarge, jobLabel, timeoutError, Unavailable, WorkmanagerError } fro
 import { Execution, failureOutcome, MAX_INLINE_OUTPUT, newAttempt, TIMED_OUT } from "./execution.mjs";
 import { AHEAD_TIME, Condition, Demand, KindRotation, LEASE_POLL, nextOutcome, reportHeaders } from "./leasing.mjs";
 import { stopSignals } from "./signals.mjs";
+import { TextSender } from "./texts.mjs";
 import { objectWith, RESPONSE_TIMEOUT } from "./transport.mjs";
 
 /** @import { Outcome, workerConfig } from "./execution.mjs" */
@@ -74,6 +75,7 @@ export class Worker {
   #isLeasing = true;
   #isServed = false; // a lease request has succeeded
   #demand;
+  #texts;
   /** @type {Lease[]} The jobs that wait for a slot, oldest first. */
   #waiting = [];
   /** Whether a waiting job was released since the last lease request began. No later job may overtake it. */
@@ -102,6 +104,7 @@ export class Worker {
     this.#transport = transport;
     this.#config = config;
     this.#demand = new Demand(config.concurrency);
+    this.#texts = new TextSender(this.#request, transport);
   }
 
   async run() {
@@ -296,7 +299,9 @@ export class Worker {
     const attempt = leased.run_attempt ?? leased.attempt;
     const info = { id, kind: action.kind, name, attempt, args: action.args, timeout: needs.timeout, retries_left, group, label, headers };
     const input = Buffer.from(leased.input ?? "", "base64");
-    const job = newAttempt(info, input, controller, (fraction) => (lease.progress = fraction));
+    const job = newAttempt(info, input, controller, (fraction) => (lease.progress = fraction), (text) => {
+      if (this.#running.has(lease.ticket)) this.#texts.add(lease.ticket, text);
+    });
     /** @type {Lease} */
     const lease = {
       ticket: leased.lease,
@@ -378,6 +383,8 @@ export class Worker {
     const result = await lease.execution.run();
     if (!this.#settle(lease)) return;
     lease.deadline = Infinity; // a slow upload is not a stuck handler
+    const flushing = this.#texts.flush(lease.ticket);
+    if (flushing) await flushing;
     if ("error" in result) {
       this.#report(lease, failureOutcome(lease.execution, result.error));
     } else if (result.body.length <= MAX_INLINE_OUTPUT) {
@@ -445,6 +452,7 @@ export class Worker {
    */
   #cancel(lease, reason) {
     if (!this.#settle(lease)) return false;
+    this.#texts.drop(lease.ticket);
     this.#transport.warn(`${jobLabel(lease.job)}: cancelling attempt ${lease.job.attempt}: ${reason}`);
     lease.warnAt = now() + UNWIND_TIMEOUT;
     lease.controller.abort(new Error(reason));

@@ -1,0 +1,209 @@
+// The live text of jobs: a worker's uploads, and a reader's polls.
+
+import { Buffer } from "node:buffer";
+import { setImmediate as nextTurn } from "node:timers/promises";
+
+import { jobPath, now } from "./encoding.mjs";
+import { timeoutError, WorkmanagerError } from "./errors.mjs";
+import { withOwnSignal } from "./signals.mjs";
+import { objectWith } from "./transport.mjs";
+
+/** @import { Job, TextUpdate } from "./models.mjs" */
+/** @import { Transport } from "./transport.mjs" */
+
+const TEXT_INTERVAL = 0.1; // between uploads, unless a text begins or ends
+const TEXT_REPEAT = 2; // between the uploads of a silent or refused text; they refill a node that has restarted
+const TEXT_FLUSH_WAIT = 1; // how long an outcome waits for the end of its text
+const TEXT_POLL = 5;
+
+const MAX_TEXT = 1 << 20; // in bytes, for one call of a handler
+const MAX_TEXT_UPLOAD = 128 << 10;
+const MAX_TEXT_PARTS = 1000;
+
+/**
+ * Returns Attempt.emit. It passes on whole characters, and stops just beyond MAX_TEXT, so that the cut shows.
+ * @param {(text: string) => void} onText
+ */
+export function newEmit(onText) {
+  let room = MAX_TEXT + 1; // a code unit takes at least a byte
+  let surrogate = ""; // the first half of a character
+  return (/** @type {unknown} */ chunk) => {
+    const text = `${surrogate}${chunk ?? ""}`;
+    surrogate = /^[\ud800-\udbff]/.test(text.slice(-1)) ? text.slice(-1) : "";
+    const kept = text.slice(0, Math.min(text.length - surrogate.length, room));
+    room -= kept.length;
+    if (kept) onText(kept);
+  };
+}
+
+/** What a handler has emitted, and how much of it the nodes have. */
+export class LiveText {
+  /** Not yet encoded. */
+  added = "";
+  bytes = Buffer.alloc(0);
+  offset = 0;
+  triedAt = -Infinity;
+  isRefused = false;
+  /** @type {((value?: unknown) => void) | undefined} Set once the handler has returned. */
+  onFlushed;
+
+  /** Returns how many bytes the nodes lack. */
+  backlog() {
+    if (this.added) this.bytes = Buffer.concat([this.bytes, Buffer.from(this.added)]);
+    this.added = "";
+    return this.bytes.length - this.offset;
+  }
+
+  /**
+   * Returns the whole characters that the nodes lack, up to room bytes.
+   * @param {number} room
+   */
+  unsent(room = Infinity) {
+    let end = Math.min(this.offset + Math.min(this.backlog(), room), MAX_TEXT);
+    while (end > this.offset && (this.bytes[end] & 0xc0) === 0x80) end--; // a continuation byte
+    return this.bytes.subarray(this.offset, end);
+  }
+}
+
+/** Uploads the texts of a worker's jobs, all in one request. Its loop runs while there are any. */
+export class TextSender {
+  #request;
+  #transport;
+  /** @type {Map<string, LiveText>} By ticket. */
+  #texts = new Map();
+  #isRunning = false;
+  /** @type {(value?: unknown) => void} Ends the pause after the current or the last upload. */
+  #hurry = () => {};
+
+  /**
+   * @param {Transport["request"]} request
+   * @param {Transport} transport
+   */
+  constructor(request, transport) {
+    this.#request = request;
+    this.#transport = transport;
+  }
+
+  /**
+   * @param {string} ticket
+   * @param {string} added
+   */
+  add(ticket, added) {
+    let text = this.#texts.get(ticket);
+    if (!text) {
+      text = new LiveText();
+      this.#texts.set(ticket, text);
+      if (this.#isRunning) this.#hurry();
+      else this.#loop();
+    }
+    text.added += added;
+  }
+
+  /** @param {string} ticket */
+  drop(ticket) {
+    this.#texts.delete(ticket);
+  }
+
+  /**
+   * Sends the rest of the text of a handler that has returned. Without a text there is nothing to await.
+   * @param {string} ticket
+   */
+  flush(ticket) {
+    const text = this.#texts.get(ticket);
+    if (!text) return undefined;
+    this.#hurry();
+    return waitForCall(TEXT_FLUSH_WAIT, (done) => (text.onFlushed = done)).then(() => this.drop(ticket));
+  }
+
+  async #loop() {
+    this.#isRunning = true;
+    while (this.#texts.size > 0) {
+      await nextTurn(); // a text that begins and ends at once needs only one request
+      const pause = waitForCall(TEXT_INTERVAL, (done) => (this.#hurry = done));
+      await this.#sendDue();
+      await pause;
+    }
+    this.#isRunning = false;
+  }
+
+  /** Uploads the parts that are due. The shortest go first, so that one long text delays no other. */
+  async #sendDue() {
+    const due = [];
+    let room = MAX_TEXT_UPLOAD;
+    for (const [lease, text] of [...this.#texts].sort(([, x], [, y]) => x.backlog() - y.backlog())) {
+      const bytes = text.unsent(room);
+      const hasNews = bytes.length > 0 && !text.isRefused;
+      const isDue = hasNews || text.onFlushed || now() >= text.triedAt + TEXT_REPEAT;
+      if (!isDue || due.length === MAX_TEXT_PARTS) continue;
+      room -= bytes.length;
+      const last = Boolean(text.onFlushed) && bytes.length === text.backlog();
+      due.push({ text, onFlushed: text.onFlushed, part: { lease, offset: text.offset, text: String(bytes), last } });
+    }
+    if (due.length === 0) return;
+
+    const offsets = await this.#upload(due.map(({ part }) => part));
+    for (const [index, { text, onFlushed }] of due.entries()) {
+      text.triedAt = now();
+      text.isRefused = !(offsets[index] >= 0);
+      if (!text.isRefused) text.offset = offsets[index];
+      if (text.isRefused || text.unsent().length === 0) onFlushed?.();
+      else if (onFlushed) this.#hurry();
+    }
+  }
+
+  /**
+   * Returns the offset at which to continue each part's text, or none after an error.
+   * @param {object[]} parts
+   * @returns {Promise<number[]>}
+   */
+  async #upload(parts) {
+    const options = { body: JSON.stringify({ parts }), headers: { "Content-Type": "application/json" }, retryFor: 0 };
+    try {
+      return [...(await this.#request("POST", "/v1/texts", { ...options, parse: objectWith("offsets") })).offsets];
+    } catch (error) {
+      const isRefusal = error instanceof WorkmanagerError && error.status; // the transport logs an outage
+      if (isRefusal) this.#transport.warnOfRefusal(error, `cannot send emitted text: ${error.message}`);
+      return [];
+    }
+  }
+}
+
+/**
+ * Waits until the function that register gets is called, but at most for the given time.
+ * @param {number} seconds
+ * @param {(done: (value?: unknown) => void) => void} register
+ */
+async function waitForCall(seconds, register) {
+  let timeout;
+  await new Promise((resolve) => {
+    timeout = setTimeout(resolve, seconds * 1000);
+    register(resolve);
+  });
+  clearTimeout(timeout);
+}
+
+/**
+ * Implements Client.follow.
+ * @param {Transport} transport
+ * @param {Job | string} job
+ * @param {number} timeout
+ * @param {AbortSignal} [signal]
+ * @returns {AsyncGenerator<TextUpdate, void>}
+ */
+export async function* followText(transport, job, timeout, signal) {
+  const path = `${jobPath(job)}/text`;
+  const deadline = now() + timeout;
+  let text = "";
+  let page;
+  while (!page?.ended) {
+    const left = Math.max(deadline - now(), 0);
+    /** @type {object} */
+    const poll = { query: { after: page?.cursor }, wait: Math.min(left, TEXT_POLL), retryFor: Math.min(left, transport.retryFor) };
+    page = await withOwnSignal(signal, (own) => transport.request("GET", path, { ...poll, signal: own, parse: objectWith("cursor") }));
+
+    const { text: added, restart, state, ended, whole } = page;
+    if (left === 0 && (state === "queued" || state === "leased")) throw timeoutError(`the job is still ${state} after ${timeout} s`);
+    text = (restart ? "" : text) + added;
+    if (added || restart || ended) yield { text, added, restart, state, ended, whole };
+  }
+}
