@@ -5,7 +5,7 @@ It needs Django 6, or Django 5.2 with the backport django-tasks 0.11.
 
 from . import private  # noqa: F401 (first, since it checks the client's version)
 from .backend import Backend
-from .options import Task
+from .options import Task, TaskContext
 from .worker import cancelled
 
-__all__ = ["Backend", "Task", "cancelled"]
+__all__ = ["Backend", "Task", "TaskContext", "cancelled"]

@@ -1,6 +1,7 @@
-"""The options that Task.using takes in addition to Django's."""
+"""The options that Task.using takes in addition to Django's, and our additions to a task's context."""
 
 import dataclasses
+from collections.abc import Callable
 from typing import Any, Self
 
 import workmanager
@@ -10,6 +11,14 @@ from .compat import InvalidTask
 
 _DEFAULTS = {"group": None, "unique": False, "parallel": False, "key": None, "label": None}
 _UNCHANGED: Any = object()
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class TaskContext(compat.TaskContext):
+    """The first argument of a task that has takes_context."""
+
+    emit: Callable[[str | None], None] = lambda text: None
+    """Like workmanager.Attempt.emit. Outside a worker, it does nothing."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,6 +58,12 @@ class Task(compat.Task):
             return task
         _validate(given(self) | changes)
         return dataclasses.replace(task, **changes)
+
+    def call(self, *args: Any, **kwargs: Any) -> Any:
+        """Call the function. ImmediateBackend passes Django's context, which is replaced by ours."""
+        if args and type(args[0]) is compat.TaskContext:
+            args = TaskContext(task_result=args[0].task_result), *args[1:]
+        return compat.Task.call(self, *args, **kwargs)
 
 
 def defaults(task: compat.Task) -> dict[str, Any]:

@@ -11,7 +11,7 @@ __version__ = "0.19.0"
 # Client._urls and Client._retry_for exist only in an instance, and are older than these.
 _NAMES = """_HANDLER_FD _UNWIND_TIMEOUT _Described _HeaderSource _Request _append_cause _check_submission _decode_json
     _new_key _new_submission _ungroup Client._authorization Client._request Client._try_nodes
-    Attempt._is_logged Attempt._log_template Attempt._on_timeout Attempt._timeout_reason Attempt._timer"""
+    Attempt._is_logged Attempt._log_template Attempt._on_timeout Attempt._timeout_reason Attempt._timer Attempt.emit"""
 
 
 def _has_name(path: str) -> bool:

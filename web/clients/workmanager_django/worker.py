@@ -23,7 +23,6 @@ from .backend import Backend, pad_workers, parse_call, update
 from .compat import (
     SUCCESSFUL,
     InvalidTask,
-    TaskContext,
     TaskResult,
     TaskResultStatus,
     normalize_json,
@@ -31,6 +30,7 @@ from .compat import (
     task_started,
 )
 from .loop import SharedLoop
+from .options import TaskContext
 
 log = logging.getLogger("workmanager")
 
@@ -237,7 +237,7 @@ class _Execution:
 
     def _call_function(self) -> Any:
         task = self.result.task
-        context = [TaskContext(task_result=self.result)] if task.takes_context else []
+        context = [TaskContext(task_result=self.result, emit=self._job.emit)] if task.takes_context else []
         return task.func(*context, *self.result.args, **self.result.kwargs)
 
     def _succeed(self, value: object) -> dict[str, Any]:

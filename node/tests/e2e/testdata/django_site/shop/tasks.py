@@ -160,6 +160,16 @@ async def aawait_cancellation(record=False):
     Path("cancelled").write_text(str(cancelled().is_set()))
 
 
+def say(context, text):
+    context.emit(text)
+
+
+@task(takes_context=True)
+def chat(context, path):
+    context.emit("Hello")
+    await_file.call(path)
+
+
 @task(takes_context=True)
 def describe(context):
     result = context.task_result

@@ -219,6 +219,10 @@ class OptionTests(TransactionTestCase):
                 self.assertEqual((result.status, result.task.group, result.task.label), (status, "a", "7"))
         self.assertFalse(cancelled().is_set())
 
+    def test_immediate_backend_ignores_emitted_text(self):
+        with override_settings(TASKS={"default": {"BACKEND": "workmanager_django.testing.ImmediateBackend"}}):
+            self.assertEqual(task(takes_context=True)(tasks.say).enqueue("Hello").status, SUCCESSFUL)
+
 
 class ScheduleTests(SimpleTestCase):
     def setUp(self):
@@ -378,6 +382,12 @@ class ResultTests(TransactionTestCase):
                     self.assertIs(error.exception_class, exception)
                     self.assertIn("Traceback (most recent call last)", error.traceback)
                     self.assertIn(last_line, error.traceback.splitlines()[-1])
+
+    def test_context_emits_text(self):
+        result = tasks.chat.enqueue("chatted")
+        self.assertEqual(next(backend.client.follow(result.id, TIMEOUT)).text, "Hello")
+        Path("chatted").touch()
+        self.assertEqual(finished(result).status, SUCCESSFUL)
 
     def test_retries_show_in_result_and_context(self):
         result = finished(tasks.flaky.using(backend="retrying").enqueue())
