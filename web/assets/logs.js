@@ -42,7 +42,7 @@ function useLogs(job) {
 }
 
 /** A stream that stays scrolled to its end, unless the user has scrolled up. */
-function Stream({ name, stream, children }) {
+export function Stream({ name, stream, children }) {
   const pre = useRef(), isAtEnd = useRef(true), shown = sanitize(stream.text);
   useEffect(() => { if (pre.current && isAtEnd.current) pre.current.scrollTop = 1e9; }, [shown]);
   const onScroll = ({ target: e }) => { isAtEnd.current = e.scrollHeight - e.scrollTop - e.clientHeight < 40; };

@@ -6,6 +6,7 @@ import { jobsURL, kindURL, query, refresh, runURL, runName, useData } from "./da
 import { canRetry, confirmAction, onFirstClick, retryJob } from "./actions.js";
 import { sameCommand, Verdict } from "./failures.js";
 import { groupURL } from "./filters.js";
+import { LiveText } from "./livetext.js";
 import { Logs } from "./logs.js";
 import { Card, commandLine, Copy, errorText, Facts, nodeFlag, Problem, quote, State, text, Track } from "./parts.js";
 import { Content } from "./preview.js";
@@ -126,6 +127,7 @@ export function Task({ job, why }) {
     <div class="pairs">
       ${hasInput(j) && html`<${Content} job=${j.id} what="input" blob=${j.input} />`}
       ${j.output && html`<${Content} job=${j.id} what="output" blob=${j.output} missing=${whyNoOutput(j)} />`}
+      ${!isUnstarted && !isPrivate() && html`<${LiveText} job=${j} />`}
       ${!isUnstarted && html`<${Logs} job=${j} />`}
       <${Reproduce} j=${j} />
     </div>

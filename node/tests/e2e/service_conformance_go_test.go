@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/tests/e2e/harness"
 	"workmanager/web/client"
 )
@@ -94,6 +95,15 @@ func (w *conformanceWorker) handle(ctx context.Context, input io.Reader, job cli
 			if _, err := os.Stat(argument); err == nil {
 				return input, nil
 			}
+			harness.Pause(20 * time.Millisecond)
+		}
+	case "emit":
+		job.Emit(string(jobstest.Must(io.ReadAll(input))))
+		if argument == "crash" {
+			harness.Pause(200 * time.Millisecond)
+			return w.act(ctx, "crash", "", job)
+		}
+		for _, err := os.Stat(argument); err != nil && argument != ""; _, err = os.Stat(argument) {
 			harness.Pause(20 * time.Millisecond)
 		}
 	case "echo":

@@ -40,6 +40,11 @@ const actions = {
     for (let n = 0; n < 100_000; n++) job.progress(n / 100_000);
     process.stdout.write(`${"x".repeat(500_000)} the end`);
   },
+  async emit(job, path) {
+    job.emit(job.text());
+    if (path === "crash") actions.crash();
+    while (path && !existsSync(path)) await sleep(20);
+  },
   leak: () => void leaked.push(Buffer.alloc(300 << 20, "x")),
   work: () => queue.work("c", handle),
   stop: () => stop.abort(),

@@ -101,6 +101,16 @@ def alarm(job, _):
         return str(error)
 
 
+def emit(job, path):
+    """Emit the input, and then crash or wait for a file, unless path is empty."""
+    job.emit(job.text())
+    if path == "crash":
+        time.sleep(0.2)
+        ctypes.string_at(0)
+    while path and not os.path.exists(path):
+        time.sleep(0.02)
+
+
 loops = set()
 leaked = []
 stop = threading.Event()
@@ -116,6 +126,7 @@ ACTIONS = {
     "submit": lambda _, kind: queue.submit(kind)["id"],
     "print later": print_later,
     "flood": flood,
+    "emit": emit,
     "leak": lambda *_: leaked.append(b"x" * (300 << 20)),
     "work": lambda *_: queue.work("c", handle),
     "stop": lambda *_: stop.set(),
