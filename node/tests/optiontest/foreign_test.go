@@ -228,6 +228,9 @@ func TestFakes_acceptWhatANodeAccepts(t *testing.T) {
 		newRequest("reschedule", members{"run_at": "2020-01-31T09:00:00-08"}),
 		newRequest("reschedule", members{"delay": "1d"}),
 		newRequest("schedule", members{"cron": " */5  1-3,7 ? JAN mon-fri ", "zone": "America/Argentina/Buenos_Aires", "catch_up": 0}),
+		newRequest("schedule", members{"cron": "0 9 * * 1-5"}),
+		newRequest("schedule", members{"cron": "0 9 ? * 0,6"}),
+		newRequest("schedule", members{"cron": "0 9 ? * */2"}),
 		newRequest("schedule", members{"cron": "@Daily", "zone": "Etc/GMT+5", "catch_up": "366d", "schedule": "_a.b+c@d:e-f"}),
 		newRequest("schedule", members{"data": strings.Repeat("x", cron.MaxInputBytes), "args": []string{strings.Repeat("x", cron.MaxArgsBytes-1)}}),
 	}

@@ -16,7 +16,7 @@ var envelopeMembers = []string{"iterations", "priority", "checkpoints"}
 var errEnvelope = jobs.Invalid("body", "data", "value_error.missing",
 	"the body is JSON without its media type; send Content-Type: application/json, as curl --json does, or application/octet-stream to hash the text itself")
 
-// readUndeclared reads a body that is the data itself, although its media type does not say so. The first n bytes of
+// readUndeclared reads a body that is the data itself, although it was not declared as raw bytes. The first n bytes of
 // buf were already read. It refuses an envelope as a hash job's data.
 func (b *Body) readUndeclared(d *Data, buf []byte, n int) error {
 	if isInput := d.store != nil; isInput {
