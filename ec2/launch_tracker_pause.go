@@ -45,8 +45,12 @@ func (p *launchPause) extend(until time.Time, why pauseReason) {
 
 func (p *launchPause) isByOperator() bool { return p.toggles%2 == 1 }
 
-func (p *launchPause) readiness() readiness {
-	if p.blocked != "" {
+// readiness returns whether this node can launch.
+func (p *launchPause) readiness(hasResigned bool) readiness {
+	switch {
+	case hasResigned:
+		return launchEnded
+	case p.blocked != "":
 		return launchBlocked
 	}
 	return launchReady

@@ -32,14 +32,6 @@ func (s *Scheduler) Resign() {
 	s.leading, s.leadSince = false, time.Time{}
 }
 
-// readiness returns whether this node can launch. s.mu must be held.
-func (s *Scheduler) readiness() readiness {
-	if s.hasResigned {
-		return launchEnded
-	}
-	return s.launches.pause.readiness()
-}
-
 // updateLeadership reports whether this node leads. The leader is the live node that yields to no other, once that has
 // been so for Timing.Lead. Two leaders at once are possible; see the package comment.
 func (s *Scheduler) updateLeadership(now time.Time) bool {
@@ -79,7 +71,7 @@ func (s *Scheduler) yieldsTo(name, self string) bool {
 	switch {
 	case name == "": // see Members.Alive
 		return true
-	case s.peer.readiness != "" && s.peer.readiness != s.readiness():
+	case s.peer.readiness != "" && s.peer.readiness != s.launches.pause.readiness(s.hasResigned):
 		return s.peer.readiness == launchReady
 	}
 	return name < self

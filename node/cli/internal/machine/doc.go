@@ -4,6 +4,7 @@
 //
 //	node.go          node; fleetflags.go has the flags of its fleet, and sandbox.go checks that fleet's sandbox
 //	logrepeats.go    limits repeated lines in the log
+//	signals.go       the second stop signal, which ends a grace
 //	worker*.go       worker, with its name, --kind and --handlers
 //	init.go          init
 //	token.go         token
