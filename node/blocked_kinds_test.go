@@ -260,6 +260,38 @@ func TestPerLabel_floodLeavesTheOtherSlotsFree(t *testing.T) {
 	})
 }
 
+func TestPerLabel_openLabelsTakeTurnsBehindAFullOne(t *testing.T) {
+	for _, count := range []int{5, 2100} { // a search treats many labels differently
+		runChatApp(t, func(a *chatApp) {
+			a.setLimit(`{"per_label":2}`)
+			a.submit(5, labelled("big"))
+			a.lease("", 2)
+			specs := make([]jobs.TaskSpec, 2*count)
+			for i := range specs {
+				specs[i] = labelled(fmt.Sprint(i / 2))
+				specs[i].ID, specs[i].Action.Kind = jobs.KeyID("", "small", fmt.Sprint(i)), "chat"
+			}
+			for some := range slices.Chunk(specs, 500) {
+				jobstest.Must(a.Tasks.Dispatcher.Submit(a.t.Context(), some, jobs.AckDefault))
+			}
+
+			seen := map[string]bool{"big": true}
+			for len(seen) <= count {
+				leases := a.lease("", max(count/10, 1))
+				if len(leases) == 0 {
+					a.t.Fatalf("no lease after %d of %d labels", len(seen)-1, count)
+				}
+				for _, l := range leases {
+					if seen[l.Task.Tags.Label] {
+						a.t.Fatalf("label %q has its turn again after %d of %d labels", l.Task.Tags.Label, len(seen)-1, count)
+					}
+					seen[l.Task.Tags.Label] = true
+				}
+			}
+		})
+	}
+}
+
 func TestPerLabel_ageCountsFromWhenEveryLabelWasFull(t *testing.T) {
 	runChatApp(t, func(a *chatApp) {
 		a.setLimit(`{"per_label":2}`)
@@ -410,7 +442,7 @@ func TestKindSnooze_randomRefusalsTakeLittleLonger(t *testing.T) {
 	}
 
 	t.Log(took)
-	if took[kindSnooze] > took[plainSnooze]*3/2 {
+	if took[kindSnooze] > took[plainSnooze]*5/4 {
 		t.Errorf("snoozing the kind took %v, and plain snoozes %v", took[kindSnooze], took[plainSnooze])
 	}
 }

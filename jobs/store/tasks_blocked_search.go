@@ -75,29 +75,30 @@ func (s *Search) fullLanes(kind string) func(lane int64) bool {
 }
 
 // firstOpen is first for the lanes that are not full. If the lane of the first job is full, it returns the first job of
-// the nearest other lane after the cursor, at the highest priority that has one.
-func (s *Search) firstOpen(ctx context.Context, c readyClass, memory int64, turns *Turns, skip func(*ReadyJob) bool) (*ReadyJob, error) {
+// the nearest other lane after the cursor, at the highest priority that has one, and sets isInTurn.
+func (s *Search) firstOpen(ctx context.Context, c readyClass, memory int64, turns *Turns, skip func(*ReadyJob) bool) (_ *ReadyJob, isInTurn bool, _ error) {
 	isFull := s.fullLanes(c.kind)
 	if isFull == nil {
-		return s.first(ctx, c, memory, skip)
+		head, err := s.first(ctx, c, memory, skip)
+		return head, false, err
 	}
 	head, err := s.first(ctx, c, memory, func(j *ReadyJob) bool { return !isFull(j.Lane()) && skip(j) })
 	if head == nil || !isFull(head.Lane()) {
-		return head, err
+		return head, false, err
 	}
 
 	c.memory = memory
 	for c.priority = head.priority; c.priority >= 0; c.priority-- {
-		if !s.tasks.lanes.hasReady(c) {
+		if s.tasks.lanes.countReady(c) == 0 {
 			continue
 		}
 		// No lane is even. So a full circle from this value ends with the cursor's own lane.
 		c.lane = s.cursor(turns, turnKey{c.kind, c.priority})&^1 + 2
 		if j, err := s.firstBetween(ctx, c, c.lane, skip); j != nil || err != nil {
-			return j, err
+			return j, true, err
 		}
 	}
-	return nil, nil
+	return nil, false, nil
 }
 
 // cursor returns the lane that had the latest turn, or 0.
@@ -108,21 +109,29 @@ func (s *Search) cursor(turns *Turns, key turnKey) lane {
 	return cmp.Or(s.cursors[cursorKey{turns, key}], turns.lanes[key])
 }
 
-// nextOpenLane is nextLane for the lanes that are not full. It goes through all lanes in memory only if the next one is
-// full, so its mean cost grows with the full lanes, and not with the others.
-func (s *Search) nextOpenLane(ctx context.Context, c readyClass) (lane, error) {
-	next, err := s.nextLane(ctx, c)
+// maxScannedLanes is about the number of lanes that can be scanned in memory in the time of one query.
+const maxScannedLanes = 2048
+
+// nextOpenLane is nextLane for the lanes that are not full. It may return end in place of 0 or a later lane.
+//
+// If there are many lanes, it scans them only when the next one is full. So its mean cost grows with the full lanes, and not
+// with the others.
+func (s *Search) nextOpenLane(ctx context.Context, c readyClass, end lane) (lane, error) {
 	isFull := s.fullLanes(c.kind)
-	if next == 0 || isFull == nil || !isFull(int64(next)) {
-		return next, err
+	if isFull == nil {
+		return s.nextLane(ctx, c)
+	}
+	if s.tasks.lanes.countReady(c) > maxScannedLanes {
+		if next, err := s.nextLane(ctx, c); next == 0 || !isFull(int64(next)) {
+			return next, err
+		}
 	}
 
-	next = 0
-	owner := laneBefore(c.owner)
+	next, owner := end, laneBefore(c.owner)
 	s.tasks.lanes.withReady(c.kind, func(r *readyLanes) {
 		for l := range r.byClass[classPriority{c.class, c.priority}] {
 			isInScope := !c.hasOwner() || l.owner() == owner
-			isNearer := next == 0 || c.lane.distanceTo(l) < c.lane.distanceTo(next)
+			isNearer := c.lane.distanceTo(l) < c.lane.distanceTo(next)
 			if isInScope && isNearer && !isFull(int64(l)) {
 				next = l
 			}
@@ -131,8 +140,8 @@ func (s *Search) nextOpenLane(ctx context.Context, c readyClass) (lane, error) {
 	return next, nil
 }
 
-// hasReady reports whether a lane is known to have ready jobs of c's kind, class and priority.
-func (lt *laneTable) hasReady(c readyClass) (has bool) {
-	lt.withReady(c.kind, func(r *readyLanes) { has = len(r.byClass[classPriority{c.class, c.priority}]) > 0 })
-	return has
+// countReady returns how many lanes are known to have ready jobs of c's kind, class and priority.
+func (lt *laneTable) countReady(c readyClass) (n int) {
+	lt.withReady(c.kind, func(r *readyLanes) { n = len(r.byClass[classPriority{c.class, c.priority}]) })
+	return n
 }

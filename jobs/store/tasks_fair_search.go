@@ -44,8 +44,8 @@ func (s *Search) Record(turns *Turns, j *ReadyJob) {
 }
 
 // nextInTurn returns the job of a fair kind that is leased in place of oldest, which is first in FIFO order. That
-// is the first job of the nearest lane after the cursor, with the same kind and priority.
-func (s *Search) nextInTurn(ctx context.Context, q *jobs.LeaseQuery, turns *Turns, oldest *ReadyJob, skip func(*ReadyJob) bool) (*ReadyJob, error) {
+// is the first job of the nearest lane after the cursor, with the same kind and priority. It omits the class searched.
+func (s *Search) nextInTurn(ctx context.Context, q *jobs.LeaseQuery, turns *Turns, oldest *ReadyJob, searched readyClass, skip func(*ReadyJob) bool) (*ReadyJob, error) {
 	oldest.lane = oldest.stored.task.lane()
 	cursor := s.cursor(turns, oldest.turnKey())
 	if cursor == 0 {
@@ -54,6 +54,9 @@ func (s *Search) nextInTurn(ctx context.Context, q *jobs.LeaseQuery, turns *Turn
 	next := oldest
 	ofKind := jobs.LeaseQuery{Kind: oldest.Kind, Owner: q.Owner, Has: q.Has}
 	err := s.eachClass(ctx, &ofKind, func(c readyClass) error {
+		if c == searched {
+			return nil
+		}
 		c.memory = q.Has.Memory
 		c.priority = oldest.priority
 		c.lane = cursor
@@ -74,7 +77,7 @@ func (j *ReadyJob) precedesAfter(cursor lane, o *ReadyJob) bool {
 // firstBetween is first for the lanes after c.lane and before end that are not full. It tries at most maxReady lanes.
 func (s *Search) firstBetween(ctx context.Context, c readyClass, end lane, skip func(*ReadyJob) bool) (*ReadyJob, error) {
 	for range maxReady {
-		next, err := s.nextOpenLane(ctx, c)
+		next, err := s.nextOpenLane(ctx, c, end)
 		if next == 0 || c.lane.distanceTo(next) >= c.lane.distanceTo(end) {
 			return nil, err
 		}
