@@ -186,9 +186,12 @@ func (t *liveText) record(p *api.TextPart, offset int64) (isFinished, isClosed b
 		t.sent = min(int(offset), len(t.data), api.MaxTextBytes)
 	}
 
+	if !t.isClosed {
+		return false, false
+	}
 	isLastDue := t.isWhole && len(t.data) <= api.MaxTextBytes && !p.Last
 	isComplete := t.sent == t.end(len(t.data)) && !isLastDue
-	return t.isClosed && (t.isRefused || isComplete), t.isClosed
+	return t.isRefused || isComplete, true
 }
 
 // textSender uploads the live texts of a Client's jobs, all in one request. Its goroutine runs while there are any.
@@ -204,7 +207,9 @@ func (s *textSender) add(l *lease) {
 	defer s.mu.Unlock()
 	if len(s.leases) == 0 {
 		ctx, stop := context.WithCancel(context.Background())
-		s.leases, s.wake, s.stop = map[*lease]struct{}{}, make(chan struct{}, 1), stop
+		s.leases = map[*lease]struct{}{}
+		s.wake = make(chan struct{}, 1)
+		s.stop = stop
 		go s.run(ctx, l.c, s.leases, s.wake)
 	}
 	s.leases[l] = struct{}{}

@@ -195,7 +195,8 @@ func (b *Browser) AwaitText(ctx context.Context, id jobs.ID, after string, wait 
 
 	text := b.texts.read(id)
 	order := text.Key.compare(c.key)
-	if order > 0 || order == 0 && text.Stdout.End() > c.offset {
+	hasGrown := order == 0 && text.Stdout.End() > c.offset
+	if order > 0 || hasGrown {
 		return
 	}
 

@@ -105,7 +105,7 @@ func (s *textStore) store(p *textPart) int64 {
 	return t.Stdout.End()
 }
 
-// open returns the text to which a part belongs, which replaces that of an earlier call. It returns nil if the part
+// open returns the text to which a part belongs, and removes an earlier call's text. It returns nil if the part
 // is from an earlier call, or there is no room. s.mu is held.
 func (s *textStore) open(p *textPart) *liveText {
 	if t := s.texts[p.ID]; t != nil {

@@ -117,7 +117,7 @@ class LiveTest(Base):
 
         def poll(_: object) -> None:
             polling.release()
-            finish.wait(TIMEOUT)
+            finish.wait()
 
         async def main() -> None:
             follows = [asyncio.ensure_future(follow()) for _ in range(count)]
