@@ -204,7 +204,12 @@ func TestDocs_fastAPIStreamsAnAnswerThroughNginxToABrowser(t *testing.T) {
 	b := browse(t, "http://"+startNginx(t, &harness.Node{Addr: addr}).addr+"/")
 	shows := func(text string) {
 		t.Helper()
-		b.holds(harness.SyncTimeout, `document.querySelector("#answer").textContent === `+quoted(text))
+		harness.Poll(t, harness.SyncTimeout, "the answer is "+text, func() string {
+			if got := ask[string](b, `document.querySelector("#answer").textContent`); got != text {
+				return quoted(got)
+			}
+			return ""
+		})
 	}
 	b.script(`ask("why")`)
 	shows("attempt 1: why")
