@@ -83,7 +83,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"GET /status", observers, lenient(), handle(a, status.status)},
 
 		{"POST /v1/jobs", users, submitQuery, submit.submit},
-		{"POST /v1/jobs/batch", users, strict("ack", "jobs", "lease", "worker"), submit.batch},
+		{"POST /v1/jobs/batch", users, strict("ack", "jobs", "lease", "ordered", "worker"), submit.batch},
 		{"GET /v1/jobs", users, listQuery, handle(a, job.listJobs)},
 		{"GET /v1/jobs/{id}", users, lenient("details", "wait"), handle(a, job.getJob)},
 		{"DELETE /v1/jobs/{id}", users, strict("purge", "ack"), handle(a, job.cancelJob)},

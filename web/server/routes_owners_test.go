@@ -368,6 +368,9 @@ func TestOwners(t *testing.T) {
 				if _, body := o.do(who, method, path, `{"run":"private~1","ids":["`+j.ID+`"]}`, "Content-Type", "application/json"); strings.Contains(body, j.ID) != isSeen {
 					t.Errorf("a job of alice, for %s: %s", who, body)
 				}
+				if _, body := o.do(who, method, path, `{"ids":["`+j.ID+`"]}`, "Content-Type", "application/json"); strings.Contains(body, j.ID) != isSeen {
+					t.Errorf("a job of alice, without its run, for %s: %s", who, body)
+				}
 			}
 		},
 		"GET /v1/kinds/{kind}/activity": func(t *testing.T, method, _ string) {

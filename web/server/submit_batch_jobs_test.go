@@ -219,3 +219,39 @@ func TestBatchJobs_partialLineCompletesToTheFullLine(t *testing.T) {
 		t.Errorf("the line of a leased job is %s", leased.body)
 	}
 }
+
+// orderedStatuses submits an ordered batch, and returns the status of each line.
+func (s *service) orderedStatuses(lines ...string) (statuses []int) {
+	s.t.Helper()
+	a := s.mustDo("POST "+jobsBatch+"&ordered=true", strings.Join(lines, "\n"), "Content-Type: application/x-ndjson")
+	for text := range strings.Lines(a.body) {
+		var l api.BatchLine
+		if err := json.Unmarshal([]byte(text), &l); err != nil {
+			s.t.Fatal(err)
+		}
+		status := http.StatusOK
+		if l.Job == nil {
+			status = l.Error.Status
+		}
+		statuses = append(statuses, status)
+	}
+	return statuses
+}
+
+// Guarantee: groups.
+func TestBatchJobs_orderedBatchRefusesTheRestOfAGroup(t *testing.T) {
+	t.Parallel()
+	const g, h = `{"group":"g","kind":"k"`, `{"group":"h","kind":"k"`
+	s := startNode(t)
+	for middle, status := range map[string]int{g + `,"priority":99}`: 422, g + `,"name":5}`: 422, g + `,"key":"a","data":"eA=="}`: 409} {
+		got := s.orderedStatuses(g+`,"key":"a"}`, middle, h+"}", g+"}")
+		if want := []int{200, status, 200, 409}; !slices.Equal(got, want) {
+			t.Errorf("with %s: got %v, want %v", middle, got, want)
+		}
+	}
+
+	s, _ = startTasks(t, func(f *fake) { f.tasks = oldPeerTasks{f.tasks.(*taskQueue)} })
+	if got, want := s.orderedStatuses(g+`,"delay":60}`, g+"}"), []int{503, 503}; !slices.Equal(got, want) {
+		t.Errorf("with a refused commit: got %v, want %v", got, want)
+	}
+}
