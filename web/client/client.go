@@ -84,6 +84,10 @@ type Client struct {
 	headerWarnings headerWarnings
 	texts          textSender
 
+	polls, reads, downloads places // of jobs
+	sweeper                 sweeper
+	responses               atomic.Uint64 // counts the responses of nodes, without a proxy's gateway errors
+
 	pair         pairState
 	renewedToken atomic.Pointer[string] // the latest token from RenewToken or from Token's file
 	renewMu      sync.Mutex             // held during RenewToken, so that an older token never replaces a newer one

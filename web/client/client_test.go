@@ -61,7 +61,8 @@ func TestWait_is_asked_for_in_pieces(t *testing.T) {
 		} {
 			begin := time.Now()
 			asked = nil
-			if err := ask(2 * time.Minute); err != nil || time.Since(begin) != 2*time.Minute || strings.Join(asked, " ") != "50s 50s 20s" {
+			want := map[string]string{"job": strings.Repeat("5s ", 23) + "5s", "results": "50s 50s 20s"}[what]
+			if err := ask(2 * time.Minute); err != nil || time.Since(begin) != 2*time.Minute || strings.Join(asked, " ") != want {
 				t.Errorf("%s for 2 minutes: %v after %v, asked for %v", what, err, time.Since(begin), asked)
 			}
 		}
@@ -511,8 +512,8 @@ func TestTypes(t *testing.T) {
 	job := `{"id":"` + testID + `","state":"completed","iterations":5,"done":5,"priority":3,"value":"` + testValue +
 		`","durability":"local","durability_reason":"why","attempts":2,"node":"a","created_at":"2026-11-25T14:22:01.123456Z","finished_at":"2026-11-25T14:22:02Z","pulled":true}`
 	mux.HandleFunc("GET /v1/jobs/{id}", func(w http.ResponseWriter, r *http.Request) {
-		if got := r.URL.Query().Get("wait"); got != jobs.MaxWait.String() {
-			t.Errorf("wait = %q, want it cut to %v", got, jobs.MaxWait)
+		if got := r.URL.Query().Get("wait"); got != "5s" {
+			t.Errorf("wait = %q, want it cut to 5s", got)
 		}
 		io.WriteString(w, job)
 	})

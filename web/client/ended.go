@@ -24,7 +24,7 @@ type EndedPage struct {
 
 // Ended returns ended jobs of a run without waiting.
 func (c *Client) Ended(ctx context.Context, q api.EndedQuery) (EndedPage, error) {
-	out, err := postJSON[api.EndedJobs](ctx, c, "/v1/runs/ended", q)
+	out, err := postJSON[api.EndedJobs](ctx, c, sweepPath, q)
 	page := EndedPage{Jobs: make([]EndedJob, len(out.Jobs)), Cursor: out.Cursor, Queued: out.Queued}
 	for i := 0; i < len(out.Jobs) && err == nil; i++ {
 		from, to := &out.Jobs[i], &page.Jobs[i]

@@ -57,7 +57,7 @@ func calls(t *testing.T, c *client.Client) map[string]func() error {
 		"enqueue": func() error { _, err := enqueue(t, c, "hello"); return err },
 		"consume": func() error { _, err := c.Consume(ctx, 5, ""); return err },
 		"cancel":  func() error { _, err := c.Cancel(ctx, id, false, ""); return err },
-		"wait":    func() error { _, err := c.Job(ctx, id, 20*time.Second); return err },
+		"wait":    func() error { _, err := c.Job(ctx, id, 5*time.Second); return err },
 		"results": func() error { _, err := c.Results(ctx, jobs.ResultsQuery{Wait: 20 * time.Second}); return err },
 	}
 }
@@ -69,10 +69,7 @@ func TestHungNode_failsOver(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := &nodes{of: map[string]func(*http.Request, []byte) (int, any){"a": silent, "b": validResponse}}
 				c := &client.Client{URLs: []string{"a", "b"}, HTTP: &http.Client{Transport: n}}
-				own := time.Duration(0)
-				if name == "wait" || name == "results" {
-					own = 20 * time.Second
-				}
+				own := map[string]time.Duration{"wait": 5 * time.Second, "results": 20 * time.Second}[name]
 				for i, most := range []time.Duration{time.Second, 0} { // the second call starts at the healthy node
 					from := time.Now()
 					if err := calls(t, c)[name](); err != nil {
@@ -99,7 +96,7 @@ func TestHungNode_failsOverDuringLongPoll(t *testing.T) {
 			return validResponse(r, body)
 		})
 		from := time.Now()
-		if err := calls(t, c)["wait"](); err != nil {
+		if err := calls(t, c)["results"](); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(from) - 20*time.Second; took < 7*time.Second || took > 13*time.Second {

@@ -11,12 +11,6 @@ import (
 	"workmanager/web/api"
 )
 
-// Job returns one job. If wait is positive, Job blocks until the job ends or wait elapses,
-// over several requests if necessary. A node that is stopping may end the wait early.
-func (c *Client) Job(ctx context.Context, id jobs.ID, wait time.Duration) (jobs.View, error) {
-	return longPoll(wait, jobs.View.Ended, func(wait time.Duration) (jobs.View, error) { return c.fetchJob(ctx, id, wait) })
-}
-
 // longPoll splits a wait into requests of at most jobs.MaxWait, and calls poll until isDone accepts the
 // response or wait elapses. It also stops if a node responds early, as one that is stopping does.
 func longPoll[T any](wait time.Duration, isDone func(T) bool, poll func(time.Duration) (T, error)) (T, error) {

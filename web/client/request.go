@@ -186,6 +186,9 @@ func (k *call) attempt(ctx context.Context, node *url.URL) (retry, error) {
 	resp, err := k.send(req, cancel)
 	if err == nil {
 		defer resp.Body.Close()
+		if resp.StatusCode < http.StatusInternalServerError || resp.Header.Get("Content-Type") == api.MediaProblem {
+			k.c.responses.Add(1)
+		}
 		if k.turnsToPeer(ctx, resp) {
 			return retrySameNode, nil
 		}

@@ -57,6 +57,9 @@ func (c *Client) preferredAfter(ctx context.Context, node *url.URL, resp *http.R
 
 // readsJobs reports whether a request reads jobs without waiting, so that either node can answer it at once.
 func (r *request) readsJobs() bool {
+	if r.path == sweepPath {
+		return true
+	}
 	if r.method != http.MethodGet || r.pollWait() > 0 {
 		return false
 	}

@@ -3,13 +3,16 @@ package client
 import (
 	"context"
 	"crypto/sha512"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"net/url"
+	"time"
 
 	"workmanager/jobs"
+	"workmanager/jobs/lib/ctxtime"
 	"workmanager/web/api"
 )
 
@@ -63,7 +66,7 @@ func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, err
 	}
 
 	for !v.Ended() {
-		next, err := c.Job(ctx, v.ID, jobs.MaxWait)
+		next, err := c.awaitJob(ctx, v.ID)
 		if err != nil {
 			return v, err
 		}
@@ -77,6 +80,22 @@ func (c *Client) Run(ctx context.Context, t Task, out io.Writer) (jobs.View, err
 		return v, jobs.Errorf(jobs.CodeFailed, "job %s failed: %s", v.ID, v.FailureText())
 	}
 	return v, c.Output(ctx, v.ID, out)
+}
+
+// awaitJob is like Job with the longest wait, but outlasts a limit on requests or on concurrent polls.
+func (c *Client) awaitJob(ctx context.Context, id jobs.ID) (jobs.View, error) {
+	for {
+		v, err := c.Job(ctx, id, jobs.MaxWait)
+		refusal, ok := errors.AsType[*jobs.Error](err)
+		isAtLimit := ok && (refusal.Code == jobs.CodeLimited || refusal.Code == jobs.CodeBusy)
+		if !isAtLimit {
+			return v, err
+		}
+
+		if ctxtime.Sleep(ctx, max(refusal.RetryAfter, time.Second)) != nil {
+			return v, context.Cause(ctx)
+		}
+	}
 }
 
 // submitTask submits a program job, with further parameters in query.

@@ -1,0 +1,295 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"workmanager/jobs"
+	"workmanager/jobs/jobstest"
+	"workmanager/node"
+	"workmanager/node/tests/nodetest"
+	"workmanager/web/api"
+	"workmanager/web/client"
+)
+
+// waitScene is a node in virtual time, with a client whose requests can be counted and intercepted.
+type waitScene struct {
+	t *testing.T
+	c *client.Client
+	// other is a client that shares nothing with c.
+	other *client.Client
+	next  http.RoundTripper
+
+	// intercept returns a response or an error in place of the node's, or neither.
+	intercept atomic.Pointer[func(*http.Request) (*http.Response, error)]
+	sweeps    atomic.Int64
+
+	mu         sync.Mutex // guards the rest
+	open, most int        // concurrent requests
+}
+
+func inWaitScene(t *testing.T, test func(*testing.T, *waitScene)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n, transport := nodetest.StartVirtual(t, func(cfg *node.Config) { cfg.Workers = 1 })
+		s := &waitScene{t: t, next: transport}
+		s.c = &client.Client{URLs: []string{"http://" + n.Addr()}, HTTP: &http.Client{Transport: s}}
+		s.other = &client.Client{URLs: s.c.URLs, HTTP: &http.Client{Transport: transport}}
+		test(t, s)
+	})
+}
+
+func isSweep(r *http.Request) bool { return r.URL.Path == "/v1/runs/ended" }
+
+func (s *waitScene) RoundTrip(r *http.Request) (*http.Response, error) {
+	s.count(1)
+	defer s.count(-1)
+	if isSweep(r) {
+		s.sweeps.Add(1)
+	}
+	if intercept := s.intercept.Load(); intercept != nil {
+		if resp, err := (*intercept)(r); resp != nil || err != nil {
+			return resp, err
+		}
+	}
+	return s.next.RoundTrip(r)
+}
+
+func (s *waitScene) count(by int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open += by
+	s.most = max(s.most, s.open)
+}
+
+// refuse answers the requests that match with a problem.
+func (s *waitScene) refuse(status int, code jobs.Code, matches func(*http.Request) bool) {
+	s.intercept.Store(new(func(r *http.Request) (*http.Response, error) {
+		if !matches(r) {
+			return nil, nil
+		}
+		w := httptest.NewRecorder()
+		w.Header().Set("Content-Type", api.MediaProblem)
+		w.WriteHeader(status)
+		_, _ = w.WriteString(`{"code":"` + string(code) + `"}`)
+		resp := w.Result()
+		resp.Request = r
+		return resp, nil
+	}))
+}
+
+func (s *waitScene) submit(kind string) jobs.ID {
+	return jobstest.Must(s.other.Submit(s.t.Context(), client.Task{Kind: kind})).ID
+}
+
+// work runs one job of a kind, which ends with err or the output "out".
+func (s *waitScene) work(kind string, err error) {
+	jobstest.Must(s.other.Work(s.t.Context(), kind, client.WorkOptions{}, func(context.Context, io.Reader, client.Leased) (io.Reader, error) {
+		return strings.NewReader("out"), err
+	}))
+}
+
+// waitResult is how a wait has ended.
+type waitResult struct {
+	jobs.View
+	err error
+	at  time.Time
+}
+
+// startWaits starts count waits for a job. Those that are left at the end of the test are cancelled.
+func (s *waitScene) startWaits(ctx context.Context, id jobs.ID, count int, wait time.Duration) <-chan waitResult {
+	results := make(chan waitResult, count)
+	var waits sync.WaitGroup
+	for range count {
+		waits.Go(func() {
+			v, err := s.c.Job(ctx, id, wait)
+			results <- waitResult{v, err, time.Now()}
+		})
+	}
+	s.t.Cleanup(waits.Wait)
+	synctest.Wait()
+	return results
+}
+
+// crowd starts count waits that never end.
+func (s *waitScene) crowd(count int) { s.startWaits(s.t.Context(), s.submit("idle"), count, time.Hour) }
+
+// Guarantee: applications.
+func TestJob_thousandsOfWaitsShareFewConnections(t *testing.T) {
+	inWaitScene(t, func(t *testing.T, s *waitScene) {
+		const count = 3000
+		id := s.submit("k")
+		results := s.startWaits(t.Context(), id, count, time.Hour)
+		time.Sleep(6 * time.Second) // the waits have begun to take turns
+
+		s.work("k", nil)
+		ended := time.Now()
+		for range count {
+			if r := <-results; r.err != nil || !isCompleted(r.View) || r.at.Sub(ended) > 400*time.Millisecond {
+				t.Fatalf("got %v, %v after %v", r.State(), r.err, r.at.Sub(ended))
+			}
+		}
+		if s.most > 33 {
+			t.Errorf("%d concurrent requests, want 32 polls and a sweep", s.most)
+		}
+	})
+}
+
+func TestJob_fewWaitsAreNotDelayed(t *testing.T) {
+	inWaitScene(t, func(t *testing.T, s *waitScene) {
+		s.crowd(31)
+		id := s.submit("k")
+		results := s.startWaits(t.Context(), id, 1, time.Hour)
+		time.Sleep(7050 * time.Millisecond)
+
+		s.work("k", nil)
+		ended := time.Now()
+		if r := <-results; !isCompleted(r.View) || r.at.After(ended) || s.sweeps.Load() > 0 {
+			t.Errorf("got %v, %v after %v and %d sweeps", r.State(), r.err, r.at.Sub(ended), s.sweeps.Load())
+		}
+	})
+}
+
+func TestJob_queuedWaitSeesEveryEndPromptly(t *testing.T) {
+	inWaitScene(t, func(t *testing.T, s *waitScene) {
+		ctx := t.Context()
+		s.crowd(500)
+		check := func(what string, id jobs.ID, end func()) {
+			results := s.startWaits(ctx, id, 1, time.Hour)
+			end()
+			want := jobstest.Must(s.other.Job(ctx, id, time.Hour))
+			ended := time.Now()
+
+			r := <-results
+			isEqual := r.Rank == want.Rank && r.Purged == want.Purged && r.Err == want.Err && r.Result == want.Result
+			if r.err != nil || !isEqual || r.at.Sub(ended) > 100*time.Millisecond {
+				t.Errorf("%s: got %+v, %v after %v, want %+v", what, r.View, r.err, r.at.Sub(ended), want)
+			}
+		}
+
+		check("completed", s.submit("k"), func() { s.work("k", nil) })
+		check("failed", s.submit("k"), func() { s.work("k", client.Permanent(errors.New("no"))) })
+		for what, purge := range map[string]bool{"cancelled": false, "purged": true} {
+			id := s.submit("k")
+			check(what, id, func() { jobstest.Must(s.other.Cancel(ctx, id, purge, jobs.AckDefault)) })
+		}
+		hash, _, err := s.other.Enqueue(ctx, client.Bytes([]byte("x")), 5, client.EnqueueOptions{})
+		jobstest.Check(t, err)
+		check("hash job", hash, func() {})
+
+		start := time.Now()
+		if r := <-s.startWaits(ctx, jobs.ID{1}, 1, time.Hour); jobs.CodeOf(r.err) != jobs.CodeNotFound || r.at.Sub(start) > 15*time.Second {
+			t.Errorf("unknown: got %v after %v", r.err, r.at.Sub(start))
+		}
+	})
+}
+
+func TestJob_timeoutAndCancellationApplyInTheQueue(t *testing.T) {
+	inWaitScene(t, func(t *testing.T, s *waitScene) {
+		s.crowd(100)
+		id, start := s.submit("k"), time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		expiring, cancelled := s.startWaits(t.Context(), id, 100, time.Second), s.startWaits(ctx, id, 100, time.Hour)
+
+		for range 100 {
+			if r := <-expiring; r.err != nil || r.ID != id || r.Ended() || r.at.Sub(start) != time.Second {
+				t.Fatalf("got %v, %v after %v, want the open job after 1s", r.State(), r.err, r.at.Sub(start))
+			}
+			if r := <-cancelled; !errors.Is(r.err, context.DeadlineExceeded) || r.at.Sub(start) != 2*time.Second {
+				t.Fatalf("got %v after %v, want the context's error after 2s", r.err, r.at.Sub(start))
+			}
+		}
+	})
+}
+
+func TestJob_nodeWithoutSweepsIsAskedOnceAndServesEveryWait(t *testing.T) {
+	inWaitScene(t, func(t *testing.T, s *waitScene) {
+		s.refuse(http.StatusUnprocessableEntity, jobs.CodeInvalid, isSweep)
+		s.crowd(100)
+		results := s.startWaits(t.Context(), s.submit("k"), 100, time.Hour)
+		s.work("k", nil)
+
+		for range 100 {
+			if r := <-results; r.err != nil || !isCompleted(r.View) {
+				t.Fatalf("got %v, %v", r.State(), r.err)
+			}
+		}
+		if got := s.sweeps.Load(); got != 1 {
+			t.Errorf("%d sweeps, want 1", got)
+		}
+	})
+}
+
+func TestJob_outageFailsTheQueuedWaitsTogether(t *testing.T) {
+	inWaitScene(t, func(t *testing.T, s *waitScene) {
+		s.intercept.Store(new(func(*http.Request) (*http.Response, error) { return nil, errors.New("connection refused") }))
+		start := time.Now()
+		results := s.startWaits(t.Context(), jobs.ID{1}, 500, time.Hour)
+		for range 500 {
+			if r := <-results; !errors.Is(r.err, client.ErrUnreachable) || r.at.Sub(start) != 1500*time.Millisecond {
+				t.Fatalf("got %v after %v, want an outage after the usual retries", r.err, r.at.Sub(start))
+			}
+		}
+	})
+}
+
+// A node gives that answer for a job that it lacks, while its peer is down.
+func TestJob_unavailableJobsFailNoOtherWait(t *testing.T) {
+	inWaitScene(t, func(t *testing.T, s *waitScene) {
+		missing, id := jobs.ID{1}, s.submit("k")
+		s.refuse(http.StatusServiceUnavailable, jobs.CodeUnavailable, func(r *http.Request) bool {
+			return isSweep(r) || strings.HasSuffix(r.URL.Path, missing.String())
+		})
+		s.work("k", nil)
+
+		s.startWaits(t.Context(), missing, 32, time.Hour)
+		if r := <-s.startWaits(t.Context(), id, 1, time.Hour); r.err != nil {
+			t.Error(r.err)
+		}
+	})
+}
+
+func TestOutput_blockedWritersHoldUpNoOtherDownload(t *testing.T) {
+	inWaitScene(t, func(t *testing.T, s *waitScene) {
+		id := s.submit("k")
+		s.work("k", nil)
+		var downloads sync.WaitGroup
+		defer downloads.Wait()
+		for range 32 {
+			unread, blocked := io.Pipe()
+			defer unread.Close()
+			downloads.Go(func() { _ = s.c.Output(t.Context(), id, blocked) })
+		}
+		synctest.Wait()
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		jobstest.Check(t, s.c.Output(ctx, id, io.Discard))
+	})
+}
+
+func TestRun_outlastsALimitOnPolls(t *testing.T) {
+	inWaitScene(t, func(t *testing.T, s *waitScene) {
+		s.refuse(http.StatusTooManyRequests, jobs.CodeLimited, func(r *http.Request) bool { return r.URL.Query().Has("wait") })
+		result := make(chan error)
+		go func() {
+			_, err := s.c.Run(t.Context(), client.Task{Kind: "k"}, io.Discard)
+			result <- err
+		}()
+
+		time.Sleep(20 * time.Second)
+		s.work("k", nil)
+		s.intercept.Store(nil)
+		jobstest.Check(t, <-result)
+	})
+}
