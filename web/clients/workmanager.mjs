@@ -847,7 +847,7 @@ function nameIfLost(value) {
  */
 function parseValue(text) {
   const value = JSON.parse(text); // it also checks the syntax, on which the rest relies
-  if (!/(?<![\w."])\d{16}/.test(text)) return value;
+  if (isPlainJSON(value, MAX_PLAIN_DEPTH) || !/(?<![\w."])\d{16}/.test(text)) return value;
 
   let isInString = false;
   const marked = text.replace(/\\.|"|-?\d[\d.eE+-]{15,}/g, (token) => {
@@ -1468,6 +1468,7 @@ function objectWith(name) {
  * @property {Buffer | string} [body]
  * @property {Record<string, string>} [headers]
  * @property {number} [wait] The length of a long poll.
+ * @property {boolean} [prefersWait] wait is in whole seconds, and is sent in the header Prefer.
  * @property {number} [timeout] How long a node may be silent beyond wait.
  * @property {number} [retryFor]
  * @property {AbortSignal} [signal]
@@ -1609,6 +1610,8 @@ class Transport {
   #token;
   #availability;
   #nextStaleProbe = -Infinity;
+  /** When a node last served a request. */
+  servedAt = -Infinity;
 
   /**
    * @param {string[]} urls
@@ -1657,7 +1660,7 @@ class Transport {
   async request(method, path, options = {}) {
     const { query, body = "", wait = 0, retryFor = this.retryFor, signal } = options;
     let { tried } = options;
-    const target = path + queryString(wait ? { ...query, wait: duration(wait) } : query);
+    const target = path + queryString(wait && !options.prefersWait ? { ...query, wait: duration(wait) } : query);
     const deadline = now() + retryFor;
     let timeout = options.timeout ?? RESPONSE_TIMEOUT;
     if (body.length >= LARGE_BODY) timeout *= 3; // the node copies the body to its peer before it responds
@@ -1684,6 +1687,7 @@ class Transport {
         // A stale node is better only than one that does not respond.
         if (failures.length > 0 && (!node.isStale || !failures[0].error.status)) this.preferred = node;
         this.#availability.recordSuccess(node.url, failures[0]?.error, start, this.warn);
+        this.servedAt = now();
         options.onSuccess?.(result.headers);
         if (!node.isStale || failures.length > 0) return result.value;
         return (await this.#readAgain(node, method, path, options)) ?? result.value;
@@ -1711,7 +1715,9 @@ class Transport {
    */
   async send(node, method, target, options, timeout) {
     const token = this.#token.startsWith("@") ? trim(readText(this.#token.slice(1))) : this.#token;
+    /** @type {Record<string, string>} */
     const headers = token ? { Authorization: `Bearer ${token}`, ...options.headers } : { ...options.headers };
+    if (options.prefersWait && options.wait) headers.Prefer = `wait=${options.wait}`;
     try {
       return await node.request(target, { method, headers, timeout: timeout * 1000 }, options);
     } finally {
@@ -1749,7 +1755,7 @@ class Transport {
     if (node === this.preferred || !readsJobs) return undefined;
 
     const target = path + queryString(options.query);
-    const result = await this.send(this.preferred, method, target, options, RESPONSE_TIMEOUT).catch((error) => ({ error }));
+    const result = await this.send(this.preferred, method, target, { ...options, wait: 0 }, RESPONSE_TIMEOUT).catch((error) => ({ error }));
     return "error" in result ? undefined : result.value;
   }
 
@@ -2282,9 +2288,11 @@ async function newSubmission(kind, data, options, headerSource) {
 /**
  * Returns the request for calls of equal ack and isFollowUp.
  * @param {{submission: Submission, line: string}[]} calls
+ * @param {boolean} [isOrdered] Whether the node must refuse the lines that follow a refused one in their group.
  */
-function submitRequest(calls) {
-  const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
+function submitRequest(calls, isOrdered) {
+  const query = { jobs: "true", ack: calls[0].submission.query.ack, ordered: isOrdered || undefined };
+  const target = `/v1/jobs/batch${queryString(query)}`;
   const parents = calls.map((call) => call.submission.parent);
   /** @type {RequestOptions} */
   const options = {
@@ -2426,6 +2434,8 @@ class BulkSubmit {
   #stored = new Map();
   /** @type {Map<number, WorkmanagerError>} */
   #refused = new Map();
+  /** False once a node has refused an ordered batch, as 0.18.0 does. */
+  #mayOrder = true;
 
   /**
    * @param {Transport} transport
@@ -2443,11 +2453,13 @@ class BulkSubmit {
     const submitter = new Submitter(this.#transport, this.#headers);
     const { retryFor } = this.#transport; // for each request
     while (this.#queue.items.length > 0) {
-      const count = this.#transport.preferred.batches === "yes" ? countBatchable(this.#queue.items) : 1;
+      const count = this.#transport.preferred.batches === "yes" ? countBatchable(this.#queue.items, this.#mayOrder) : 1;
       const batch = this.#queue.take(count);
+      const fresh = new Set(batch.filter(({ index }) => !this.#sent.has(index)));
       for (const { index } of batch) this.#sent.add(index);
+
       try {
-        if (batch.length > 1) await this.#sendBatch(batch);
+        if (batch.length > 1) await this.#sendBatch(batch, fresh);
         else this.#stored.set(batch[0].index, await submitter.sendAlone(batch[0].submission, { retryFor }));
       } catch (error) {
         if (!(error instanceof WorkmanagerError) || !isRefusal(error)) throw this.#failure(error);
@@ -2462,28 +2474,48 @@ class BulkSubmit {
   /**
    * Sends a batch, and queues again the jobs that it neither stores nor refuses.
    * @param {BulkCall[]} batch
+   * @param {Set<BulkCall>} fresh The jobs that no earlier try may have stored.
    */
-  async #sendBatch(batch) {
-    const { target, options } = submitRequest(batch);
+  async #sendBatch(batch, fresh) {
+    const isOrdered = countBatchable(batch, false) < batch.length;
+    const { target, options } = submitRequest(batch, isOrdered);
     if (batch.some((call) => call.submission.headers)) options.onSuccess = (headers) => this.#headers.confirm(headers);
+    options.onFailure = () => fresh.clear();
+
     let replies;
     try {
       replies = await this.#transport.request("POST", target, options);
     } catch (error) {
-      if (!isTooLarge(error)) throw error;
-      this.#queue.halve(batch);
+      if (isTooLarge(error)) this.#queue.halve(batch);
+      else if (isOrdered && error instanceof WorkmanagerError && error.status === 422) this.#mayOrder = false;
+      else throw error;
+
+      for (const { index } of fresh) this.#sent.delete(index);
       this.#queue.items.unshift(...batch);
       return;
     }
+
     const unserved = [];
+    const stoppedGroups = new Set();
     for (const [position, call] of batch.entries()) {
       const reply = replies[position];
+      if (reply.job) {
+        this.#stored.set(call.index, repliedJob(reply, call.submission));
+        continue;
+      }
+
+      const { group } = call.submission.query;
       const problem = reply.error && new WorkmanagerError(reply.error.detail, reply.error.status, reply.error.code);
       const isRefused = problem && isRefusal(problem) && !isTooLarge(problem); // a line has a lower limit than a job
-      if (reply.job) this.#stored.set(call.index, repliedJob(reply, call.submission));
-      else if (isRefused) this.#refused.set(call.index, problem);
-      else unserved.push(call);
+      if (isRefused && !stoppedGroups.has(group)) {
+        this.#refused.set(call.index, problem);
+      } else {
+        if (isRefused && fresh.has(call)) this.#sent.delete(call.index); // only an earlier line is at fault
+        unserved.push(call);
+      }
+      if (isOrdered && group) stoppedGroups.add(group);
     }
+
     if (unserved.length === 0) return;
     unserved[0].line = ""; // alone, it waits for a busy node or fails over
     this.#queue.items.unshift(...unserved);
@@ -2498,19 +2530,24 @@ class BulkSubmit {
 }
 
 /**
- * Returns how many of the first calls may share a request. A node accepts a line after a refused one, so the jobs
- * of a group share a request only if all are parallel.
+ * Returns how many of the first calls may share a request. Unless it is ordered, a node accepts a line after a refused
+ * one, so the jobs of a group share it only if all are parallel.
  * @param {BulkCall[]} calls
+ * @param {boolean} isOrdered
  */
-function countBatchable(calls) {
-  const isParallel = new Map(); // by group
+function countBatchable(calls, isOrdered) {
+  /** @type {Map<unknown, Submission["query"]>} By group. */
+  const latest = new Map();
   let count = 0;
   for (const { line, submission } of calls) {
-    const { group, parallel } = submission.query;
     if (!line || count === MAX_BATCH_LINES) break;
     if (submission.isFollowUp !== calls[0].submission.isFollowUp) break;
-    if (isParallel.has(group) && !(isParallel.get(group) && parallel)) break;
-    if (group) isParallel.set(group, parallel);
+
+    const { query } = submission;
+    const previous = latest.get(query.group);
+    if (previous?.unique) break; // it has no key, so a second try would store it behind the later jobs
+    if (previous && !isOrdered && !(previous.parallel && query.parallel)) break;
+    if (query.group) latest.set(query.group, query);
     count++;
   }
   return count;
@@ -3552,7 +3589,11 @@ class Worker {
    */
   #report(lease, outcome) {
     lease.execution.notifyOutcome(outcome);
-    this.#reports.items.push({ lease, outcome, line: JSON.stringify({ lease: lease.ticket, ...outcome }) });
+
+    const { output, ...rest } = outcome;
+    const members = JSON.stringify({ lease: lease.ticket, ...rest });
+    const line = output === undefined ? members : `${members.slice(0, -1)},"output":"${output}"}`; // base64 needs no escaping
+    this.#reports.items.push({ lease, outcome, line });
     this.#mayReport.notify();
   }
 
@@ -3902,13 +3943,370 @@ function failureFrame(execution, error) {
   }
 }
 
+// ---- web/clients/source/javascript/waiting.mjs
+// Reads jobs and waits for their ends, over a bounded number of connections.
+//
+// A wait polls in one of a few places. While further waits are queued, polls are short and take turns, and a sweep asks
+// for the jobs of many queued waits in one request. A sweep only hastens a wait: whatever it omits, such as an unknown
+// job, is settled by the wait's own poll.
+
+const POLL = 5; // the long poll for a job's end or the feed
+const SHARED_POLL = 0.5; // instead, while other waits are queued
+const SLOW_WAIT = 30; // a wait warns if no worker has taken a due job by then
+const MAX_QUEUE_TIMER = 86400; // setTimeout overflows after 24 days
+const SWEEP_PAUSE = 0.1; // before each sweep
+const SWEEP_FAILURE_PAUSE = 1;
+const SWEEP_REFUSAL_PAUSE = 60; // at a node that has no sweeps; it may be upgraded
+
+const MAX_PLACES = 32; // for polls, and as many for other reads
+const MAX_SWEEP_JOBS = 1000;
+const MAX_SWEEP_OUTPUT = 32 << 10;
+const CANONICAL_ID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/; // an invalid ID would fail a whole sweep
+
+/**
+ * What a poll or a sweep has found.
+ * @typedef {{job: Job, output?: Buffer} | {job?: undefined, output: Buffer}} PollResult
+ */
+
+/**
+ * One call of wait or output.
+ * @typedef {object} Wait
+ * @property {string} id
+ * @property {string} path
+ * @property {number} deadline
+ * @property {AbortSignal | undefined} signal
+ * @property {boolean} wantsOutput
+ * @property {boolean} hasPolled
+ */
+
+/**
+ * Why a call has left the queue. Without a field, its deadline has passed.
+ * @typedef {object} Turn
+ * @property {number} [retryFor] The call has a place, and may retry for this long.
+ * @property {PollResult} [swept]
+ * @property {unknown} [error]
+ */
+
+/** @typedef {{wait: Wait | undefined, since: number, leave: (turn: Turn) => void}} QueuedCall */
+
+/** Lets MAX_PLACES calls run at once, and the others in their order of arrival. */
+class Places {
+  /** @type {Set<QueuedCall>} */
+  queue = new Set();
+  #free = MAX_PLACES;
+  #transport;
+
+  /** @param {Transport} transport */
+  constructor(transport) {
+    this.#transport = transport;
+  }
+
+  get isFull() {
+    return this.#free === 0;
+  }
+
+  /**
+   * Calls action in a place. A queued call returns without that at its deadline, or with the result of a sweep.
+   * @template T
+   * @param {(retryFor: number) => Promise<T>} action
+   * @param {{deadline?: number, signal?: AbortSignal, wait?: Wait}} [options]
+   * @returns {Promise<T | PollResult | undefined>}
+   */
+  async run(action, { deadline = Infinity, signal, wait } = {}) {
+    let { retryFor } = this.#transport;
+    if (this.isFull) {
+      const turn = await withOwnSignal(signal, (own) => this.#enqueue(wait, deadline, own));
+      if ("error" in turn) throw turn.error;
+      if (turn.retryFor === undefined) return turn.swept;
+      retryFor = turn.retryFor;
+    } else {
+      this.#free--;
+    }
+
+    let failure;
+    try {
+      return await action(retryFor);
+    } catch (error) {
+      if (error instanceof Unavailable) failure = error;
+      throw error;
+    } finally {
+      this.#release(failure);
+    }
+  }
+
+  /**
+   * @param {Wait | undefined} wait
+   * @param {number} deadline
+   * @param {AbortSignal | undefined} signal
+   * @returns {Promise<Turn>}
+   */
+  #enqueue(wait, deadline, signal) {
+    return new Promise((resolve) => {
+      const since = now();
+      const seconds = Math.min(Math.max(deadline - since, 0), MAX_QUEUE_TIMER);
+      const timeout = deadline < Infinity ? setTimeout(() => call.leave({}), Math.ceil(seconds * 1000)) : undefined;
+
+      /** @type {QueuedCall} */
+      const call = {
+        wait,
+        since,
+        leave: (turn) => {
+          this.queue.delete(call);
+          clearTimeout(timeout);
+          resolve(turn);
+        },
+      };
+      this.queue.add(call);
+      signal?.addEventListener("abort", () => call.leave({ error: signal.reason }));
+    });
+  }
+
+  /**
+   * Passes a place to the first queued call, or frees it. The time that a call has been queued in an outage counts
+   * against its retries. Otherwise each would wait for the nodes in turn.
+   * @param {Unavailable | undefined} failure Of the call that had the place.
+   */
+  #release(failure) {
+    const { retryFor, servedAt } = this.#transport;
+    for (const call of this.queue) {
+      const outage = failure ? now() - Math.max(call.since, servedAt) : 0;
+      if (outage < Math.max(retryFor, RESPONSE_TIMEOUT)) {
+        call.leave({ retryFor: Math.max(retryFor - outage, 0) });
+        return;
+      }
+      call.leave({ error: failure });
+    }
+    this.#free++;
+  }
+}
+
+/** Ends the queued waits whose jobs have ended. */
+class Sweeper {
+  #transport;
+  #queue;
+  #isRunning = false;
+  /** @type {{node: unknown, until: number} | undefined} */
+  #refusal;
+
+  /**
+   * @param {Transport} transport
+   * @param {Set<QueuedCall>} queue
+   */
+  constructor(transport, queue) {
+    this.#transport = transport;
+    this.#queue = queue;
+  }
+
+  /** Sweeps after a pause, and until the queue is empty. */
+  start() {
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    void runDetached(() => this.#run());
+  }
+
+  async #run() {
+    /** @type {QueuedCall[]} Those that this round has yet to ask for, the oldest last. */
+    let round = [];
+    let pause = SWEEP_PAUSE;
+    do {
+      await timer(pause * 1000, undefined, { ref: false }); // the polls keep the process alive
+      pause = SWEEP_PAUSE;
+      const node = this.#transport.preferred;
+      if (this.#refusal?.node === node && now() < this.#refusal.until) continue;
+
+      round = round.filter((call) => this.#queue.has(call));
+      if (round.length === 0) round = [...this.#queue].reverse();
+      try {
+        await this.#sweep(round.splice(-MAX_SWEEP_JOBS));
+      } catch (error) {
+        const isRefused = error instanceof WorkmanagerError && !(error instanceof Unavailable) && error.status < 500;
+        if (isRefused) this.#refusal = { node, until: now() + SWEEP_REFUSAL_PAUSE };
+        else pause = SWEEP_FAILURE_PAUSE;
+      }
+    } while (this.#queue.size > 0);
+    this.#isRunning = false;
+  }
+
+  /** @param {QueuedCall[]} calls */
+  async #sweep(calls) {
+    const ids = calls.map((call) => call.wait?.id ?? "").filter((id) => CANONICAL_ID.test(id));
+    if (ids.length === 0) return;
+
+    const wantsOutputs = calls.some((call) => call.wait?.wantsOutput);
+    const body = JSON.stringify({ ids, max_output_bytes: wantsOutputs ? MAX_SWEEP_OUTPUT : 0 });
+    const headers = { "Content-Type": "application/json" };
+    const node = this.#transport.preferred;
+    /** @type {{jobs: {job: Job, output?: string}[]}} */
+    const page = await this.#transport.json("POST", "/v1/runs/ended", { body, headers, retryFor: 0 });
+    if (node !== this.#transport.preferred) return; // the response may be stale
+
+    const byID = new Map(page.jobs.map((ended) => [ended.job.id, { ...ended, isTaken: false }]));
+    for (const { wait, leave } of calls.reverse()) {
+      const ended = wait && byID.get(wait.id);
+      if (!ended) continue;
+
+      const job = ended.isTaken ? structuredClone(ended.job) : ended.job; // a caller may change it
+      ended.isTaken = true;
+      const output = wait.wantsOutput && ended.output ? Buffer.from(ended.output, "base64") : undefined;
+      leave({ swept: { job, output } });
+    }
+  }
+}
+
+/** The calls get, wait and output of one client. */
+class JobReader {
+  #transport;
+  #polls;
+  #reads;
+  #sweeper;
+  #warnedAt = -Infinity;
+
+  /** @param {Transport} transport */
+  constructor(transport) {
+    this.#transport = transport;
+    this.#polls = new Places(transport);
+    this.#reads = new Places(transport);
+    this.#sweeper = new Sweeper(transport, this.#polls.queue);
+  }
+
+  /**
+   * @param {Job | string} job
+   * @returns {Promise<Job>}
+   */
+  get(job) {
+    const path = jobPath(job);
+    return this.#reads.run((retryFor) => this.#transport.json("GET", path, { retryFor }));
+  }
+
+  /**
+   * @param {Job | string} job
+   * @param {number} timeout
+   * @param {AbortSignal | undefined} signal
+   */
+  async wait(job, timeout, signal) {
+    const result = await this.#awaitEnd(job, timeout, signal, false);
+    return /** @type {Job} */ (result.job);
+  }
+
+  /**
+   * @param {Job | string} job
+   * @param {number} timeout
+   * @param {AbortSignal | undefined} signal
+   * @returns {Promise<Buffer>}
+   */
+  async output(job, timeout, signal) {
+    const result = await this.#awaitEnd(job, timeout, signal, true);
+    if (result.output) return result.output;
+
+    const ended = /** @type {Job} */ (result.job);
+    if (ended.state !== "completed") throw new JobFailed(ended);
+    if (ended.output_bytes === 0 && !ended.output_expired && !ended.output_delivered) return Buffer.alloc(0);
+    return this.#reads.run((retryFor) => this.#download(jobPath(job), { retryFor, signal }), { signal });
+  }
+
+  /**
+   * @param {Job | string} target
+   * @param {number} timeout
+   * @param {AbortSignal | undefined} signal
+   * @param {boolean} wantsOutput
+   * @returns {Promise<PollResult>}
+   */
+  async #awaitEnd(target, timeout, signal, wantsOutput) {
+    const path = jobPath(target);
+    const id = typeof target === "string" ? target : target.id;
+    const deadline = now() + timeout;
+    /** @type {Wait} */
+    const wait = { id, path, deadline, signal, wantsOutput, hasPolled: false };
+    let warnAt = now() + SLOW_WAIT;
+
+    for (;;) {
+      if (this.#polls.isFull) this.#sweeper.start();
+      let result = await this.#polls.run((retryFor) => this.#poll(wait, retryFor), { deadline, signal, wait });
+      if (!result && now() < deadline) continue; // the timer has fired early
+
+      // The timeout has passed in the queue, but the job may have ended.
+      result ??= await this.#reads.run(() => this.#poll(wait, 0), { deadline: now() + RESPONSE_TIMEOUT, signal });
+      if (!result) throw timeoutError(`no node has reported the end of job ${id} after ${timeout} s`);
+
+      const { job } = result;
+      if (!job || (job.state !== "queued" && job.state !== "leased")) return result;
+      if (now() >= deadline) throw timeoutError(`job ${job.id} is still ${job.state} after ${timeout} s`);
+      if (now() >= warnAt && isDue(job)) {
+        this.#warnOfMissingWorker(job);
+        warnAt = Infinity;
+      }
+    }
+  }
+
+  /**
+   * @param {Wait} wait
+   * @param {number} maxRetryFor
+   * @returns {Promise<PollResult>}
+   */
+  async #poll(wait, maxRetryFor) {
+    const start = now();
+    const left = Math.max(wait.deadline - start, 0);
+    let seconds = Math.min(left, this.#polls.queue.size > 0 ? SHARED_POLL : POLL);
+    let retryFor = Math.min(left, maxRetryFor);
+
+    if (wait.wantsOutput && !wait.hasPolled) {
+      wait.hasPolled = true;
+      const output = await this.#tryOutput(wait, Math.floor(seconds), retryFor);
+      if (output) return { output };
+
+      const spent = now() - start;
+      seconds = Math.max(seconds - spent, 0);
+      retryFor -= spent;
+    }
+    return { job: await this.#transport.json("GET", wait.path, { wait: seconds, retryFor, signal: wait.signal }) };
+  }
+
+  /**
+   * Waits for an output in one request. After a failure it returns undefined, and the job's state explains that.
+   * @param {Wait} wait
+   * @param {number} seconds
+   * @param {number} retryFor The caller's. If silent nodes use it up, the failure is thrown.
+   * @returns {Promise<Buffer | undefined>}
+   */
+  async #tryOutput({ path, signal }, seconds, retryFor) {
+    const node = this.#transport.preferred;
+    const giveUpAt = now() + Math.max(retryFor, RESPONSE_TIMEOUT);
+    let isFile = false; // a wrong URL may lead to a server that has a page for every path
+    /** @type {RequestOptions["onSuccess"]} */
+    const onSuccess = (headers) => void (isFile = "content-disposition" in headers);
+
+    try {
+      const output = await this.#download(path, { wait: seconds, prefersWait: true, retryFor: 0, signal, onSuccess });
+      const mayBeStale = node !== this.#transport.preferred;
+      return isFile && !mayBeStale ? output : undefined;
+    } catch (error) {
+      const isOutage = error instanceof Unavailable && error.code === "" && now() >= giveUpAt;
+      if (isOutage || !(error instanceof WorkmanagerError)) throw error;
+      return undefined;
+    }
+  }
+
+  /**
+   * @param {string} path The job's.
+   * @param {RequestOptions} options
+   */
+  #download(path, options) {
+    return withOwnSignal(options.signal, (signal) => this.#transport.request("GET", `${path}/output`, { ...options, signal }));
+  }
+
+  /** @param {Job} job */
+  #warnOfMissingWorker(job) {
+    if (now() < this.#warnedAt + SLOW_WAIT) return; // thousands of waits may notice it together
+    this.#warnedAt = now();
+    this.#transport.warn(`${jobLabel(job)}: no worker has taken the job yet; see: workmanager job explain ${job.id}`);
+  }
+}
+
 // ---- web/clients/source/javascript/client.mjs
 // Client, which submits, queries and controls jobs, and starts workers.
 
-const POLL = 5; // the long poll for a job's end or the feed
 const ACTION_POLL = 0.25; // between requests for the progress of an action
 const INTERRUPTIONS = ["stopping", "not_found", "unavailable"]; // the codes of an action whose node has stopped or lost it
-const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
 
 const JOB_STATES = ["queued", "leased", "completed", "failed", "cancelled"];
 const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
@@ -3935,6 +4333,7 @@ const fakeAccess = new WeakMap();
 export class Client {
   #transport;
   #headers;
+  #reader;
   /** @type {Map<string, Submitter>} By what the jobs of a request share: ack, isFollowUp and whether they have parents. */
   #submitters = new Map();
 
@@ -3956,6 +4355,7 @@ export class Client {
     const urls = [nodes].flat().flatMap(splitNodes);
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
     this.#headers = new HeaderSource(headers, warn);
+    this.#reader = new JobReader(this.#transport);
   }
 
   /**
@@ -3999,33 +4399,20 @@ export class Client {
    * @returns {Promise<Job>}
    */
   async get(job) {
-    return this.#transport.json("GET", jobPath(job));
+    return this.#reader.get(job);
   }
 
   /**
    * Returns the job once it has completed, failed or been cancelled. At the timeout it throws a TimeoutError.
+   *
+   * Concurrent calls share a few connections. Beyond 32 waits, each may return up to 0.1 s late for every 1,000.
    * @param {Job | string} job
    * @param {{timeout?: Duration, signal?: AbortSignal}} [options]
    * @returns {Promise<Job>}
    */
   async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
     rejectUnknown(unknown);
-    timeout = optionSeconds("timeout", timeout);
-
-    const deadline = now() + timeout;
-    let warnAt = now() + SLOW_WAIT;
-    for (;;) {
-      const left = Math.max(deadline - now(), 0);
-      const retryFor = Math.min(left, this.#transport.retryFor);
-      /** @type {Job} */
-      const current = await this.#transport.json("GET", jobPath(job), { wait: Math.min(left, POLL), retryFor, signal });
-      if (current.state !== "queued" && current.state !== "leased") return current;
-      if (now() >= deadline) throw timeoutError(`job ${current.id} is still ${current.state} after ${timeout} s`);
-      if (now() >= warnAt && isDue(current)) {
-        this.#transport.warn(`${jobLabel(current)}: no worker has taken the job yet; see: workmanager job explain ${current.id}`);
-        warnAt = Infinity;
-      }
-    }
+    return this.#reader.wait(job, optionSeconds("timeout", timeout), signal);
   }
 
   /**
@@ -4034,10 +4421,9 @@ export class Client {
    * @param {{timeout?: Duration, signal?: AbortSignal}} [options]
    * @returns {Promise<Buffer>}
    */
-  async output(job, options = {}) {
-    const ended = await this.wait(job, options);
-    if (ended.state !== "completed") throw new JobFailed(ended);
-    return withOwnSignal(options.signal, (signal) => this.#transport.request("GET", `${jobPath(job)}/output`, { signal }));
+  async output(job, { timeout = Infinity, signal, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    return this.#reader.output(job, optionSeconds("timeout", timeout), signal);
   }
 
   /**

@@ -53,6 +53,13 @@ func TestClients_javaScriptStops(t *testing.T) {
 	runJavaScriptTests(t, "client_stops.test.mjs")
 }
 
+// TestClients_javaScriptWaits runs the tests of more waits than a client has connections.
+func TestClients_javaScriptWaits(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	runJavaScriptTests(t, "client_waits.test.mjs")
+}
+
 // runJavaScriptTests runs a file of testdata/clients against a new node.
 func runJavaScriptTests(t *testing.T, file string) {
 	t.Helper()

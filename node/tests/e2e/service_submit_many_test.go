@@ -18,10 +18,10 @@ import (
 	"sync"
 	"testing"
 
-	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/tests/e2e/harness"
 	"workmanager/web/api"
+	"workmanager/web/client"
 )
 
 // submitFault serves a submit request in place of the node. number counts the requests from 1.
@@ -54,6 +54,12 @@ func rejectFirstRequest(status, lineStatus int) submitFault {
 	}
 }
 
+// refuseOrder refuses an ordered batch, as 0.18.0 does.
+func refuseOrder(w http.ResponseWriter, r *http.Request, node http.Handler, _, _ int) {
+	r.URL.RawQuery = strings.Replace(r.URL.RawQuery, "ordered", "unknown", 1)
+	node.ServeHTTP(w, r)
+}
+
 // manyOptions has the options of the job that each character of manyCase.jobs stands for.
 var manyOptions = map[rune]string{
 	'.': `"retries":1`,
@@ -61,6 +67,7 @@ var manyOptions = map[rune]string{
 	'g': `"group":"g"`,
 	'G': `"group":"g","priority":99`,
 	'h': `"group":"h"`,
+	'u': `"group":"g","unique":true`,
 	'p': `"group":"g","parallel":true`,
 	'L': `"data":"` + strings.Repeat("x", 48_000) + `"`,
 	'A': `"args":["` + strings.Repeat("x", 3000) + `"]`,
@@ -83,9 +90,13 @@ var manyCases = []manyCase{
 	{name: "no jobs", requests: []int{}},
 	{name: "more than a request holds", jobs: strings.Repeat(".", 1001), states: strings.Repeat("s", 1001)},
 	{name: "jobs that fit no line", jobs: "..L..A..", requests: []int{2, 1, 2, 1, 2}, states: "ssssssss"},
-	{name: "groups", jobs: "gh.ghpppg.", requests: []int{3, 2, 3, 2}, states: "ssssssssss"},
+	{name: "groups", jobs: "gh.ghpppg.", requests: []int{10}, states: "ssssssssss"},
+	{name: "groups without ordered batches", jobs: "gh.ghpppg.", fault: refuseOrder, requests: []int{10, 3, 2, 3, 2}, states: "ssssssssss"},
+	{name: "unique job in a group", jobs: "u.gg", requests: []int{2, 2}, states: "ssss"},
 	{name: "refusal in the middle", jobs: ".!.!L.", requests: []int{4}, states: "srsr--", message: "index 1 (2 stored, 2 refused, 0 unknown, 2 unsent): priority"},
-	{name: "refusal in a group", jobs: "gGg.", requests: []int{1, 1}, states: "sr--", message: "priority"},
+	{name: "refusal in a group", jobs: "gGgh.", requests: []int{5}, states: "sr-ss", message: "priority"},
+	{name: "refusal in a group without ordered batches", jobs: "gGg.", fault: refuseOrder, requests: []int{4, 1, 1}, states: "sr--", message: "priority"},
+	{name: "lost response of a group", jobs: "gggg", fault: loseResponses(1, 2), requests: []int{4, 4, 4}, states: "ssss"},
 	{name: "unknown option", jobs: "L?", states: "  ", message: "dealy"},
 	{name: "ack of one job", jobs: "Lk", states: "  ", message: "ack is an option of submit"},
 	{name: "lost connection", jobs: "...L", fault: loseResponses(1, 2), requests: []int{3, 3, 3, 1}, states: "ssss"},
@@ -109,7 +120,7 @@ func TestClients_submitManyConforms(t *testing.T) {
 				proxy := &submitProxy{t: t, target: n, fault: c.fault}
 				server := httptest.NewServer(proxy)
 				defer server.Close()
-				d := newDriver(t, "client_many"+language, harness.ReadText(t, jobstest.Path("web/clients/workmanager"+language)))
+				d := currentDriver(t, "client_many"+language)
 				file := c.writeJobs(t, fmt.Sprint("k", i, language))
 				c.check(t, d.with("WORKMANAGER_NODE="+server.URL).run(cmp.Or(c.mode, "node"), file, cmp.Or(c.retryFor, "30")))
 				server.Close()
@@ -121,6 +132,73 @@ func TestClients_submitManyConforms(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// checkGroupOrder submits one group through nodes, and checks the order in which a worker of n gets its jobs. The worker
+// starts once isReady accepts the state of the submit.
+func checkGroupOrder(t *testing.T, language, nodes string, n *harness.Node, isReady func(submit *harness.Process) bool) {
+	const count = 12
+	kind := "ordered" + language
+	file := manyCase{jobs: strings.Repeat("g", count)}.writeJobs(t, kind)
+	submit := currentDriver(t, "client_many"+language).with("WORKMANAGER_NODE="+nodes).start("node", file, "120")
+	harness.Poll(t, harness.SyncTimeout, "the submit gets far enough", func() string {
+		if !isReady(submit) {
+			return submit.Log.String() + "."
+		}
+		return ""
+	})
+
+	names := make(chan string, 2*count)
+	serveEcho(t, newGoClient(t, n.URL("")), kind, func(job client.Leased) { names <- job.Name })
+	submit.MustSucceed()
+	manyCase{jobs: strings.Repeat("g", count), states: strings.Repeat("s", count)}.check(t, submit.Out.String())
+	for i := range count {
+		if name := <-names; name != strconv.Itoa(i) {
+			t.Fatalf("job %s ran at position %d", name, i)
+		}
+	}
+}
+
+// Guarantee: groups.
+func TestClients_orderedBatchWaitsAtTheLimitOfOpenJobs(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	for language := range interpreters {
+		t.Run(language, func(t *testing.T) {
+			t.Parallel()
+			n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0", "--max-open-jobs", "9", "--max-client-jobs", "0")
+			checkGroupOrder(t, language, n.URL(""), n, func(submit *harness.Process) bool {
+				return strings.Contains(submit.Log.String(), "for now") || !submit.Running()
+			})
+		})
+	}
+}
+
+// Guarantee: groups.
+func TestClients_orderedBatchKeepsItsOrderAtAPeerOfTheLastRelease(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	faults := map[string]submitFault{
+		"lost response": loseResponses(1, 99),
+		"lost request":  func(http.ResponseWriter, *http.Request, http.Handler, int, int) { panic(http.ErrAbortHandler) },
+	}
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			p := idlePair(t, "--workers", "0")
+			p.b.binary = buildCommit(t, lastRelease)
+			p.a.up()
+			p.b.up()
+			p.inStep()
+
+			for language := range interpreters {
+				t.Run(language, func(t *testing.T) {
+					server := httptest.NewServer(&submitProxy{t: t, target: p.a.Node, fault: fault})
+					defer server.Close()
+					checkGroupOrder(t, language, server.URL+","+p.b.URL(""), p.b.Node, func(submit *harness.Process) bool { return !submit.Running() })
+				})
+			}
+		})
 	}
 }
 

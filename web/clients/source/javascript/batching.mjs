@@ -51,7 +51,7 @@ const rootContext = new AsyncResource("workmanager");
  * @template T
  * @param {() => T} action
  */
-function runDetached(action) {
+export function runDetached(action) {
   const copy = rootContext.runInAsyncScope(() => new AsyncResource("workmanager")); // a tracer may call enterWith
   return copy.runInAsyncScope(action);
 }
@@ -228,9 +228,11 @@ export async function newSubmission(kind, data, options, headerSource) {
 /**
  * Returns the request for calls of equal ack and isFollowUp.
  * @param {{submission: Submission, line: string}[]} calls
+ * @param {boolean} [isOrdered] Whether the node must refuse the lines that follow a refused one in their group.
  */
-export function submitRequest(calls) {
-  const target = `/v1/jobs/batch${queryString({ jobs: "true", ack: calls[0].submission.query.ack })}`;
+export function submitRequest(calls, isOrdered) {
+  const query = { jobs: "true", ack: calls[0].submission.query.ack, ordered: isOrdered || undefined };
+  const target = `/v1/jobs/batch${queryString(query)}`;
   const parents = calls.map((call) => call.submission.parent);
   /** @type {RequestOptions} */
   const options = {

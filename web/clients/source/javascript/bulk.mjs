@@ -69,6 +69,8 @@ export class BulkSubmit {
   #stored = new Map();
   /** @type {Map<number, WorkmanagerError>} */
   #refused = new Map();
+  /** False once a node has refused an ordered batch, as 0.18.0 does. */
+  #mayOrder = true;
 
   /**
    * @param {Transport} transport
@@ -86,11 +88,13 @@ export class BulkSubmit {
     const submitter = new Submitter(this.#transport, this.#headers);
     const { retryFor } = this.#transport; // for each request
     while (this.#queue.items.length > 0) {
-      const count = this.#transport.preferred.batches === "yes" ? countBatchable(this.#queue.items) : 1;
+      const count = this.#transport.preferred.batches === "yes" ? countBatchable(this.#queue.items, this.#mayOrder) : 1;
       const batch = this.#queue.take(count);
+      const fresh = new Set(batch.filter(({ index }) => !this.#sent.has(index)));
       for (const { index } of batch) this.#sent.add(index);
+
       try {
-        if (batch.length > 1) await this.#sendBatch(batch);
+        if (batch.length > 1) await this.#sendBatch(batch, fresh);
         else this.#stored.set(batch[0].index, await submitter.sendAlone(batch[0].submission, { retryFor }));
       } catch (error) {
         if (!(error instanceof WorkmanagerError) || !isRefusal(error)) throw this.#failure(error);
@@ -105,28 +109,48 @@ export class BulkSubmit {
   /**
    * Sends a batch, and queues again the jobs that it neither stores nor refuses.
    * @param {BulkCall[]} batch
+   * @param {Set<BulkCall>} fresh The jobs that no earlier try may have stored.
    */
-  async #sendBatch(batch) {
-    const { target, options } = submitRequest(batch);
+  async #sendBatch(batch, fresh) {
+    const isOrdered = countBatchable(batch, false) < batch.length;
+    const { target, options } = submitRequest(batch, isOrdered);
     if (batch.some((call) => call.submission.headers)) options.onSuccess = (headers) => this.#headers.confirm(headers);
+    options.onFailure = () => fresh.clear();
+
     let replies;
     try {
       replies = await this.#transport.request("POST", target, options);
     } catch (error) {
-      if (!isTooLarge(error)) throw error;
-      this.#queue.halve(batch);
+      if (isTooLarge(error)) this.#queue.halve(batch);
+      else if (isOrdered && error instanceof WorkmanagerError && error.status === 422) this.#mayOrder = false;
+      else throw error;
+
+      for (const { index } of fresh) this.#sent.delete(index);
       this.#queue.items.unshift(...batch);
       return;
     }
+
     const unserved = [];
+    const stoppedGroups = new Set();
     for (const [position, call] of batch.entries()) {
       const reply = replies[position];
+      if (reply.job) {
+        this.#stored.set(call.index, repliedJob(reply, call.submission));
+        continue;
+      }
+
+      const { group } = call.submission.query;
       const problem = reply.error && new WorkmanagerError(reply.error.detail, reply.error.status, reply.error.code);
       const isRefused = problem && isRefusal(problem) && !isTooLarge(problem); // a line has a lower limit than a job
-      if (reply.job) this.#stored.set(call.index, repliedJob(reply, call.submission));
-      else if (isRefused) this.#refused.set(call.index, problem);
-      else unserved.push(call);
+      if (isRefused && !stoppedGroups.has(group)) {
+        this.#refused.set(call.index, problem);
+      } else {
+        if (isRefused && fresh.has(call)) this.#sent.delete(call.index); // only an earlier line is at fault
+        unserved.push(call);
+      }
+      if (isOrdered && group) stoppedGroups.add(group);
     }
+
     if (unserved.length === 0) return;
     unserved[0].line = ""; // alone, it waits for a busy node or fails over
     this.#queue.items.unshift(...unserved);
@@ -141,19 +165,24 @@ export class BulkSubmit {
 }
 
 /**
- * Returns how many of the first calls may share a request. A node accepts a line after a refused one, so the jobs
- * of a group share a request only if all are parallel.
+ * Returns how many of the first calls may share a request. Unless it is ordered, a node accepts a line after a refused
+ * one, so the jobs of a group share it only if all are parallel.
  * @param {BulkCall[]} calls
+ * @param {boolean} isOrdered
  */
-function countBatchable(calls) {
-  const isParallel = new Map(); // by group
+function countBatchable(calls, isOrdered) {
+  /** @type {Map<unknown, Submission["query"]>} By group. */
+  const latest = new Map();
   let count = 0;
   for (const { line, submission } of calls) {
-    const { group, parallel } = submission.query;
     if (!line || count === MAX_BATCH_LINES) break;
     if (submission.isFollowUp !== calls[0].submission.isFollowUp) break;
-    if (isParallel.has(group) && !(isParallel.get(group) && parallel)) break;
-    if (group) isParallel.set(group, parallel);
+
+    const { query } = submission;
+    const previous = latest.get(query.group);
+    if (previous?.unique) break; // it has no key, so a second try would store it behind the later jobs
+    if (previous && !isOrdered && !(previous.parallel && query.parallel)) break;
+    if (query.group) latest.set(query.group, query);
     count++;
   }
   return count;

@@ -4,8 +4,8 @@ import process from "node:process";
 
 import { newSubmission, Submitter } from "./batching.mjs";
 import { bulkCalls, BulkSubmit } from "./bulk.mjs";
-import { isDue, jobPath, newKey, now, optionSeconds, segment, sleep } from "./encoding.mjs";
-import { JobFailed, jobLabel, timeoutError, Unavailable, warnOnStderr, WorkmanagerError } from "./errors.mjs";
+import { jobPath, newKey, now, optionSeconds, segment, sleep } from "./encoding.mjs";
+import { Unavailable, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
 import { currentParent, submitHeaders, takeFollowUp } from "./follow_ups.mjs";
 import { HandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
@@ -20,9 +20,9 @@ import {
   rescheduleQuery,
   scheduleSpec,
 } from "./options.mjs";
-import { withOwnSignal } from "./signals.mjs";
 import { followText } from "./texts.mjs";
 import { splitNodes, Transport } from "./transport.mjs";
+import { JobReader, POLL } from "./waiting.mjs";
 import { Worker } from "./worker.mjs";
 
 /** @import { Buffer } from "node:buffer" */
@@ -31,10 +31,8 @@ import { Worker } from "./worker.mjs";
 /** @import { NewJob, SubmitOptions, TextUpdate, WorkOptions } from "./models.mjs" */
 /** @import { FilterParams, Start } from "./options.mjs" */
 
-const POLL = 5; // the long poll for a job's end or the feed
 const ACTION_POLL = 0.25; // between requests for the progress of an action
 const INTERRUPTIONS = ["stopping", "not_found", "unavailable"]; // the codes of an action whose node has stopped or lost it
-const SLOW_WAIT = 30; // wait() warns if no worker has taken a due job by then
 
 export const JOB_STATES = ["queued", "leased", "completed", "failed", "cancelled"];
 export const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
@@ -61,6 +59,7 @@ export const fakeAccess = new WeakMap();
 export class Client {
   #transport;
   #headers;
+  #reader;
   /** @type {Map<string, Submitter>} By what the jobs of a request share: ack, isFollowUp and whether they have parents. */
   #submitters = new Map();
 
@@ -82,6 +81,7 @@ export class Client {
     const urls = [nodes].flat().flatMap(splitNodes);
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
     this.#headers = new HeaderSource(headers, warn);
+    this.#reader = new JobReader(this.#transport);
   }
 
   /**
@@ -125,33 +125,20 @@ export class Client {
    * @returns {Promise<Job>}
    */
   async get(job) {
-    return this.#transport.json("GET", jobPath(job));
+    return this.#reader.get(job);
   }
 
   /**
    * Returns the job once it has completed, failed or been cancelled. At the timeout it throws a TimeoutError.
+   *
+   * Concurrent calls share a few connections. Beyond 32 waits, each may return up to 0.1 s late for every 1,000.
    * @param {Job | string} job
    * @param {{timeout?: Duration, signal?: AbortSignal}} [options]
    * @returns {Promise<Job>}
    */
   async wait(job, { timeout = Infinity, signal, ...unknown } = {}) {
     rejectUnknown(unknown);
-    timeout = optionSeconds("timeout", timeout);
-
-    const deadline = now() + timeout;
-    let warnAt = now() + SLOW_WAIT;
-    for (;;) {
-      const left = Math.max(deadline - now(), 0);
-      const retryFor = Math.min(left, this.#transport.retryFor);
-      /** @type {Job} */
-      const current = await this.#transport.json("GET", jobPath(job), { wait: Math.min(left, POLL), retryFor, signal });
-      if (current.state !== "queued" && current.state !== "leased") return current;
-      if (now() >= deadline) throw timeoutError(`job ${current.id} is still ${current.state} after ${timeout} s`);
-      if (now() >= warnAt && isDue(current)) {
-        this.#transport.warn(`${jobLabel(current)}: no worker has taken the job yet; see: workmanager job explain ${current.id}`);
-        warnAt = Infinity;
-      }
-    }
+    return this.#reader.wait(job, optionSeconds("timeout", timeout), signal);
   }
 
   /**
@@ -160,10 +147,9 @@ export class Client {
    * @param {{timeout?: Duration, signal?: AbortSignal}} [options]
    * @returns {Promise<Buffer>}
    */
-  async output(job, options = {}) {
-    const ended = await this.wait(job, options);
-    if (ended.state !== "completed") throw new JobFailed(ended);
-    return withOwnSignal(options.signal, (signal) => this.#transport.request("GET", `${jobPath(job)}/output`, { signal }));
+  async output(job, { timeout = Infinity, signal, ...unknown } = {}) {
+    rejectUnknown(unknown);
+    return this.#reader.output(job, optionSeconds("timeout", timeout), signal);
   }
 
   /**

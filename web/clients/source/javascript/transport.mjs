@@ -45,6 +45,7 @@ export function objectWith(name) {
  * @property {Buffer | string} [body]
  * @property {Record<string, string>} [headers]
  * @property {number} [wait] The length of a long poll.
+ * @property {boolean} [prefersWait] wait is in whole seconds, and is sent in the header Prefer.
  * @property {number} [timeout] How long a node may be silent beyond wait.
  * @property {number} [retryFor]
  * @property {AbortSignal} [signal]
@@ -186,6 +187,8 @@ export class Transport {
   #token;
   #availability;
   #nextStaleProbe = -Infinity;
+  /** When a node last served a request. */
+  servedAt = -Infinity;
 
   /**
    * @param {string[]} urls
@@ -234,7 +237,7 @@ export class Transport {
   async request(method, path, options = {}) {
     const { query, body = "", wait = 0, retryFor = this.retryFor, signal } = options;
     let { tried } = options;
-    const target = path + queryString(wait ? { ...query, wait: duration(wait) } : query);
+    const target = path + queryString(wait && !options.prefersWait ? { ...query, wait: duration(wait) } : query);
     const deadline = now() + retryFor;
     let timeout = options.timeout ?? RESPONSE_TIMEOUT;
     if (body.length >= LARGE_BODY) timeout *= 3; // the node copies the body to its peer before it responds
@@ -261,6 +264,7 @@ export class Transport {
         // A stale node is better only than one that does not respond.
         if (failures.length > 0 && (!node.isStale || !failures[0].error.status)) this.preferred = node;
         this.#availability.recordSuccess(node.url, failures[0]?.error, start, this.warn);
+        this.servedAt = now();
         options.onSuccess?.(result.headers);
         if (!node.isStale || failures.length > 0) return result.value;
         return (await this.#readAgain(node, method, path, options)) ?? result.value;
@@ -288,7 +292,9 @@ export class Transport {
    */
   async send(node, method, target, options, timeout) {
     const token = this.#token.startsWith("@") ? trim(readText(this.#token.slice(1))) : this.#token;
+    /** @type {Record<string, string>} */
     const headers = token ? { Authorization: `Bearer ${token}`, ...options.headers } : { ...options.headers };
+    if (options.prefersWait && options.wait) headers.Prefer = `wait=${options.wait}`;
     try {
       return await node.request(target, { method, headers, timeout: timeout * 1000 }, options);
     } finally {
@@ -326,7 +332,7 @@ export class Transport {
     if (node === this.preferred || !readsJobs) return undefined;
 
     const target = path + queryString(options.query);
-    const result = await this.send(this.preferred, method, target, options, RESPONSE_TIMEOUT).catch((error) => ({ error }));
+    const result = await this.send(this.preferred, method, target, { ...options, wait: 0 }, RESPONSE_TIMEOUT).catch((error) => ({ error }));
     return "error" in result ? undefined : result.value;
   }
 

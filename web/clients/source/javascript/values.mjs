@@ -173,7 +173,7 @@ function nameIfLost(value) {
  */
 export function parseValue(text) {
   const value = JSON.parse(text); // it also checks the syntax, on which the rest relies
-  if (!/(?<![\w."])\d{16}/.test(text)) return value;
+  if (isPlainJSON(value, MAX_PLAIN_DEPTH) || !/(?<![\w."])\d{16}/.test(text)) return value;
 
   let isInString = false;
   const marked = text.replace(/\\.|"|-?\d[\d.eE+-]{15,}/g, (token) => {

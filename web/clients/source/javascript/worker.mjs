@@ -465,7 +465,11 @@ export class Worker {
    */
   #report(lease, outcome) {
     lease.execution.notifyOutcome(outcome);
-    this.#reports.items.push({ lease, outcome, line: JSON.stringify({ lease: lease.ticket, ...outcome }) });
+
+    const { output, ...rest } = outcome;
+    const members = JSON.stringify({ lease: lease.ticket, ...rest });
+    const line = output === undefined ? members : `${members.slice(0, -1)},"output":"${output}"}`; // base64 needs no escaping
+    this.#reports.items.push({ lease, outcome, line });
     this.#mayReport.notify();
   }
 

@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Optional, TypeVar, cast
 
 from .errors import Unavailable
 from .execution import _Result
@@ -37,6 +37,9 @@ _CALL_THREADS = 64  # for submits and other short calls; it bounds a gathered ba
 _FOLLOW_THREADS = 1000  # one for each follow_async
 _LONG_POLLS = 32
 _READ_THREADS = 8  # for the polls of further waits
+
+# Stands in for a long poll of that many seconds and for what follows the job's end, unless it returns None.
+_Shortcut = Callable[[_Wait, float], Optional[_Result]]
 
 if TYPE_CHECKING:
     _Arguments = ParamSpec("_Arguments")
@@ -210,11 +213,11 @@ class _Pools:
         self._warned_at = time.monotonic()
         return True
 
-    async def wait(self, wait: _Wait, finish: Callable[[Job], _Result]) -> _Result:
+    async def wait(self, wait: _Wait, finish: Callable[[Job], _Result], shortcut: _Shortcut[_Result] | None) -> _Result:
         """Wait for a job, and call finish in the thread that has seen its end."""
         import asyncio
 
-        polls = asyncio.ensure_future(self._poll(wait, finish))
+        polls = asyncio.ensure_future(self._poll(wait, partial(self._poll_once, wait, finish, shortcut)))
         try:
             if wait.timeout < math.inf:  # a poll may be queued, or at a frozen node
                 await asyncio.wait([polls], timeout=wait.seconds_left() + _LAST_POLL)
@@ -224,20 +227,25 @@ class _Pools:
         finally:
             polls.cancel()
 
-    async def _poll(self, wait: _Wait, finish: Callable[[Job], _Result]) -> _Result:
+    async def _poll(self, wait: _Wait, poll_once: Callable[[], tuple[_Result | None, bool]]) -> _Result:
         number = next(self._numbers)
         while True:
-            result, was_long = await self._reads.run(partial(self._poll_once, wait, finish))
+            result, was_long = await self._reads.run(poll_once)
             if result is not None:
                 self._wake_oldest()
                 return result
             if not was_long:
                 await self._pause(number, wait)
 
-    def _poll_once(self, wait: _Wait, finish: Callable[[Job], _Result]) -> tuple[_Result | None, bool]:
+    def _poll_once(
+        self, wait: _Wait, finish: Callable[[Job], _Result], shortcut: _Shortcut[_Result] | None
+    ) -> tuple[_Result | None, bool]:
         """Return the result, if any, and whether a long poll was free. Its thread releases that, not the task."""
         is_long = self._long_polls.acquire(blocking=False)
         try:
+            result = shortcut(wait, _AWAITED_POLL) if shortcut and is_long else None
+            if result is not None:
+                return result, is_long
             job = wait.poll(_AWAITED_POLL if is_long else 0)
         finally:
             if is_long:

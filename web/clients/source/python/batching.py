@@ -237,9 +237,13 @@ class _Submitter:
         return None
 
 
-def _submit_request(batch: Sequence[_SubmitCall]) -> _Request:
-    """Return the request for calls that have lines, and equal ack and is_follow_up."""
-    request = _batch_request("/v1/jobs/batch", {"jobs": "true", "ack": batch[0].request.query.get("ack")}, batch)
+def _submit_request(batch: Sequence[_SubmitCall], *, is_ordered: bool = False) -> _Request:
+    """Return the request for calls that have lines, and equal ack and is_follow_up.
+
+    If it is ordered, the node refuses the lines that follow a refused one in their group.
+    """
+    query = {"jobs": "true", "ack": batch[0].request.query.get("ack"), "ordered": "true" if is_ordered else None}
+    request = _batch_request("/v1/jobs/batch", query, batch)
     of_handlers = _submit_headers(batch[0].is_follow_up, [call.parent for call in batch])
     request.headers = {**request.headers, "Prefer": "return=minimal", **of_handlers}
     request.has_keys = all("key" in call.members for call in batch)

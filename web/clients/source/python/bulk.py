@@ -44,15 +44,19 @@ class _BulkSubmit:
         self._sent: set[int] = set()
         self._stored: dict[int, Job] = {}
         self._refused: dict[int, Error] = {}
+        self._may_order = True  # until a node refuses an ordered batch, as 0.18.0 does
 
     def run(self) -> list[Job]:
         while self._waiting.items:
-            count = _count_batchable(self._waiting.items) if self._transport.preferred.takes_batches else 1
+            takes_batches = self._transport.preferred.takes_batches
+            count = _count_batchable(self._waiting.items, is_ordered=self._may_order) if takes_batches else 1
             batch = self._waiting.fill(self._waiting.items.popleft(), count)
-            self._sent.update(call.index for call in batch)
+            fresh = {call.index for call in batch} - self._sent
+            self._sent |= fresh
+
             try:
                 if len(batch) > 1:
-                    self._send_batch(batch)
+                    self._send_batch(batch, fresh)
                 else:
                     self._stored[batch[0].index] = self._finish(batch[0])
             except (Error, OSError, ValueError) as error:  # the last two for a token or key that cannot be sent
@@ -64,28 +68,49 @@ class _BulkSubmit:
                 raise self._failure(cause) from cause
         return [self._stored[index] for index in self._indexes]
 
-    def _send_batch(self, batch: list[_BulkCall]) -> None:
-        """Send a batch, and queue again the jobs that it neither stores nor refuses."""
-        request = _submit_request(batch)
+    def _send_batch(self, batch: list[_BulkCall], fresh: set[int]) -> None:
+        """Send a batch, and queue again the jobs that it neither stores nor refuses.
+
+        fresh has the indexes of those that no earlier request may have stored.
+        """
+        is_ordered = _count_batchable(batch, is_ordered=False) < len(batch)
+        request = _submit_request(batch, is_ordered=is_ordered)
+        request.on_failure = fresh.clear
+
         try:
             replies = self._transport.request(request)
         except Error as error:
-            if error.status != 413:
+            if error.status == 413:
+                self._waiting.halve(batch)
+            elif is_ordered and error.status == 422:
+                self._may_order = False
+            else:
                 raise
-            self._waiting.halve(batch)
+
+            self._sent -= fresh
             self._waiting.items.extendleft(reversed(batch))
             return
+
         unserved = []
+        stopped_groups = set()
         for call, reply in zip(batch, replies):
             call.job = _replied_job(reply, call)
-            problem = _line_error(reply)
             if call.job:
                 call.request.has_stored_headers = request.has_stored_headers
                 self._stored[call.index] = self._finish(call)
-            elif problem and _is_refusal(problem) and problem.status != 413:  # a line has a lower limit than a job
-                self._refused[call.index] = problem
-            else:
+                continue
+
+            group, problem = call.members.get("group"), _line_error(reply)
+            if not problem or not _is_refusal(problem) or problem.status == 413:  # a line has a lower limit than a job
                 unserved.append(call)
+            elif group in stopped_groups:  # only an earlier line is at fault
+                self._sent -= fresh & {call.index}
+                unserved.append(call)
+            else:
+                self._refused[call.index] = problem
+            if is_ordered and group:
+                stopped_groups.add(group)
+
         if unserved:
             unserved[0].line = b""  # alone, it waits for a busy node or fails over
             self._waiting.items.extendleft(reversed(unserved))
@@ -96,20 +121,25 @@ class _BulkSubmit:
         return SubmitFailed(cause, self._stored, self._refused, unknown, unsent)
 
 
-def _count_batchable(calls: Sequence[_BulkCall]) -> int:
+def _count_batchable(calls: Sequence[_BulkCall], *, is_ordered: bool) -> int:
     """Return how many of the first calls may share a request.
 
-    A node accepts a line after a refused one, so the jobs of a group share a request only if all are parallel.
+    Unless it is ordered, a node accepts a line after a refused one, so the jobs of a group share it only if all are
+    parallel.
     """
-    is_parallel: dict[str, bool] = {}  # by group
+    latest: dict[str, dict[str, object]] = {}  # the members of each group's latest job
     count = 0
     for call in itertools.islice(calls, _MAX_BATCH_LINES):
         if not call.line or call.is_follow_up != calls[0].is_follow_up:
             break
+
         if group := call.members.get("group"):
-            if group in is_parallel and not (is_parallel[group] and "parallel" in call.members):
+            previous = latest.get(group, {})
+            if "unique" in previous:  # it has no key, so a second try would store it behind the later jobs
                 break
-            is_parallel[group] = "parallel" in call.members
+            if previous and not is_ordered and not ("parallel" in previous and "parallel" in call.members):
+                break
+            latest[group] = call.members
         count += 1
     return count
 

@@ -16,7 +16,7 @@ from datetime import datetime, tzinfo
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Union, cast, overload
 
-from .awaiting import _Pools, _same_arguments, _wait_or_abort
+from .awaiting import _Pools, _same_arguments, _Shortcut, _wait_or_abort
 from .batching import _MAX_GATHERED_INPUT, _SubmitCall, _Submitter
 from .bulk import _BulkSubmit
 from .encoding import (
@@ -212,14 +212,13 @@ class Client:
 
     def wait(self, job: Job | str, timeout: Duration | None = None) -> Job:
         """Return the job once it has completed, failed or been cancelled, or raise TimeoutError."""
-        wait = _Wait(self._transport, job, timeout)
-        while True:
-            if ended := wait.poll(_POLL):
-                return ended
+        return _Wait(self._transport, job, timeout).until_end(_POLL)
 
     def output(self, job: Job | str, timeout: Duration | None = None) -> bytes:
         """Wait for a job and return its output, or raise JobFailed."""
-        return self._output_of_ended(self.wait(job, timeout))
+        wait = _Wait(self._transport, job, timeout)
+        output = wait.try_output(_POLL)
+        return self._output_of_ended(wait.until_end(_POLL)) if output is None else output
 
     @_same_arguments(submit)
     async def submit_async(self, kind: str, data: object = None, *, ack: str | None = None, **options: Any) -> Job:
@@ -257,7 +256,7 @@ class Client:
 
     async def output_async(self, job: Job | str, timeout: Duration | None = None) -> bytes:
         """Like output. It waits as wait_async does."""
-        return await self._await_end(job, timeout, self._output_of_ended)
+        return await self._await_end(job, timeout, self._output_of_ended, _Wait.try_output)
 
     def follow(self, job: Job | str, timeout: Duration | None = None) -> Iterator[TextUpdate]:
         """Yield the text that a job's handler emits, from its start, until the job has ended or TimeoutError.
@@ -545,9 +544,15 @@ class Client:
     async def _run_in_pool(self, function: Callable[[], _Result]) -> _Result:
         return await self._pools().calls.run(function)
 
-    async def _await_end(self, job: Job | str, timeout: Duration | None, finish: Callable[[Job], _Result]) -> _Result:
+    async def _await_end(
+        self,
+        job: Job | str,
+        timeout: Duration | None,
+        finish: Callable[[Job], _Result],
+        shortcut: _Shortcut[_Result] | None = None,
+    ) -> _Result:
         pools = self._pools()
-        return await pools.wait(_Wait(self._transport, job, timeout, pools.may_warn), finish)
+        return await pools.wait(_Wait(self._transport, job, timeout, pools.may_warn), finish, shortcut)
 
     def _apply_action(
         self, do: str, target: Job | str | _JobList | None, where: Filter, dry_run: bool, start: dict[str, str]

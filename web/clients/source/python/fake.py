@@ -113,6 +113,9 @@ class FakeClient(Client):
         for call in self._due_calls(self._handlers if handlers is None else _handlers(handlers)):
             self._run(call)
 
+    def output(self, job: Job | str, timeout: Duration | None = None) -> bytes:
+        return self._output_of_ended(self.wait(job, timeout))
+
     def get(self, job: Job | str) -> Job:
         return self._find(job).job.copy()
 
@@ -451,7 +454,9 @@ class FakeClient(Client):
     async def _run_in_pool(self, function: Callable[[], _Result]) -> _Result:
         return function()  # so that submitted has the order of the calls
 
-    async def _await_end(self, job: Job | str, timeout: Duration | None, finish: Callable[[Job], _Result]) -> _Result:
+    async def _await_end(
+        self, job: Job | str, timeout: Duration | None, finish: Callable[[Job], _Result], shortcut: object = None
+    ) -> _Result:
         """Like wait, but run the handlers on the caller's loop. The timeout applies to those that others run."""
         import asyncio
 

@@ -48,6 +48,7 @@ class _Watch:
         self._timeout = wait + timeout
         self._may_abandon = may_abandon
         self.socket_timeout = wait + _PROBE_AFTER if self._probe else self._timeout  # which the caller must set
+        self.on_response: Callable[[http.client.HTTPResponse], None] | None = None  # which the caller must call
 
     def run(
         self, sock: socket.socket, operation: Callable[..., Any], *args: Any, resume: Callable[[], Any] | None = None

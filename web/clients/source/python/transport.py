@@ -66,6 +66,12 @@ class _Request:
     headers: Mapping[str, str] = field(default_factory=dict)
     wait: float = 0
     """The length of a long poll."""
+    prefers_wait: bool = False
+    """Whether wait is in whole seconds, and is sent in the header Prefer."""
+    on_response: Callable[[http.client.HTTPResponse], None] | None = None
+    """Called before the body of a response is read."""
+    on_failure: Callable[[], None] | None = None
+    """Called after each failed try."""
     parse: Callable[[bytes], object] | None = None
     """Decodes a successful response, or raises ValueError if it is not a node's.
 
@@ -91,7 +97,7 @@ class _Request:
 
     def target(self) -> str:
         parameters = _given(self.query)
-        if self.wait:
+        if self.wait and not self.prefers_wait:
             parameters["wait"] = _duration(self.wait)
         if not parameters:
             return self.path
@@ -253,6 +259,8 @@ class _Transport:
                 node = nodes.pop(0)
                 result = request.tried.pop(node, None) or self.send(node, request, timeout)
                 if isinstance(result, _Failure):
+                    if request.on_failure:
+                        request.on_failure()
                     if result.may_peer_serve and repeats_left and time.monotonic() < repeat_deadline:
                         repeats_left -= 1
                         nodes.append(node)  # behind a proxy, the next try may reach the peer
@@ -410,7 +418,11 @@ class _Node:
     def request(self, request: _Request, authorization: dict[str, str], timeout: float, probe: _Probe | None) -> Any:
         """Return the body of a successful response, or a _Failure. Raise Error if the request is at fault."""
         headers = {**request.headers, **authorization, "Content-Length": str(len(request.body))}
-        watches = _Watch(probe, _RESPONSE_TIMEOUT), _Watch(probe, timeout, request.wait, request.may_abandon())
+        if request.prefers_wait and request.wait:
+            headers["Prefer"] = f"wait={request.wait:.0f}"
+        watch = _Watch(probe, timeout, request.wait, request.may_abandon())
+        watch.on_response = request.on_response
+        watches = _Watch(probe, _RESPONSE_TIMEOUT), watch
         try:
             response, content = self._exchange(request.method, request.target(), request.body, headers, *watches)
         except ssl.SSLCertVerificationError as error:
@@ -468,6 +480,8 @@ class _Node:
                 connection.response_class = watch.new_response  # type: ignore[assignment]
                 response = connection.getresponse()
                 del connection.response_class  # a cycle would keep a dropped client's connections open
+                if watch.on_response:
+                    watch.on_response(response)
                 content = response.read()
             except BaseException as error:
                 connection.close()

@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import enum
 import faulthandler
+import http.client
 import inspect
 import itertools
 import json
@@ -300,6 +301,27 @@ class AwaitTest(NodeTest):
 
         job = self.submit()
         self.assertEqual(run(main())["state"], "cancelled")
+
+    @mock.patch.object(workmanager, "_LAST_POLL", 3600)
+    def test_download_may_outlast_the_timeout(self):
+        async def main():
+            output = asyncio.create_task(self.client.output_async(job, 0))
+            await until(is_reading.is_set)
+            loop = asyncio.get_running_loop()
+            with mock.patch.object(loop, "time", lambda now=loop.time: now() + 3600):
+                await asyncio.wait([output], timeout=0.01)
+                may_read.set()
+                return await output
+
+        def read(response, read=http.client.HTTPResponse.read):
+            is_reading.set()
+            may_read.wait()
+            return read(response)
+
+        job, is_reading, may_read = self.submit("data"), threading.Event(), threading.Event()
+        self.work_until_ended([job], lambda attempt: attempt.input)
+        with mock.patch.object(http.client.HTTPResponse, "read", read):
+            self.assertEqual(run(main()), b"data")
 
     def test_many_waits_warn_once_about_a_missing_worker(self):
         async def main():
