@@ -13,7 +13,7 @@ import { pathToFileURL } from "node:url";
  * @property {string} [secret] a token or a password
  * @property {string} [ca]
  * @property {string} inputs
- * @property {"submit" | "single" | "batch" | "waiting" | "latency" | "drain"} workload
+ * @property {"submit" | "single" | "batch" | "waiting" | "latency" | "drain" | "fan-out"} workload
  * @property {number} warm_up
  * @property {number} jobs
  * @property {number} nodes
@@ -25,8 +25,10 @@ import { pathToFileURL } from "node:url";
 /**
  * @typedef {object} Library
  * @property {(input: Input, key?: string) => Promise<{ durability?: string }>} submit
- * @property {(inputs: Input[]) => Promise<unknown>} submitMany
- * @property {(handler: () => Promise<void>) => Promise<void>} work
+ * @property {(inputs: Input[]) => Promise<any[]>} submitMany
+ * @property {(handler: (job: any) => Promise<unknown>) => Promise<void>} work
+ * @property {(job: any) => Input} input of a handler's job
+ * @property {(job: any) => Promise<Input>} result waits for a submitted job
  */
 
 const KIND = "small";
@@ -51,6 +53,8 @@ async function openWorkmanager() {
       return client.submitMany(inputs.map((data) => ({ kind: KIND, data })));
     },
     work: (handler) => client.work(KIND, handler, { concurrency: CONCURRENCY }),
+    input: (job) => job.json(),
+    result: async (job) => JSON.parse(String(await client.output(job))),
   };
 }
 
@@ -77,7 +81,7 @@ function withReplica(submit, redis) {
 /** @returns {Promise<Library>} */
 async function openBullMQ() {
   const loadModule = createRequire(`${settings.path}/`);
-  const { Queue, Worker } = loadModule("bullmq");
+  const { Queue, QueueEvents, Worker } = loadModule("bullmq");
   const { Redis } = loadModule("ioredis");
   const { hostname, port } = new URL(settings.url);
   const tls = settings.ca ? { ca: readFileSync(settings.ca) } : undefined;
@@ -86,12 +90,18 @@ async function openBullMQ() {
   const queue = new Queue(KIND, { connection: redis });
   await queue.waitUntilReady();
 
+  const events = settings.workload === "fan-out" ? new QueueEvents(KIND, { connection }) : undefined;
+  await events?.waitUntilReady();
+  queue.setMaxListeners(0); // each wait adds one
+
   /** @type {Library["submit"]} */
   const submit = (input, key) => queue.add(KIND, input, key ? { jobId: key } : {});
   return {
     submit: settings.nodes === 2 ? withReplica(submit, redis) : submit,
     submitMany: (inputs) => queue.addBulk(inputs.map((data) => ({ name: KIND, data }))),
     work: (handler) => new Worker(KIND, handler, { connection, concurrency: CONCURRENCY, autorun: false }).run(),
+    input: (job) => job.data,
+    result: (job) => job.waitUntilFinished(events),
   };
 }
 
@@ -160,6 +170,22 @@ async function prepareLatency(library) {
 }
 
 /**
+ * Starts a worker, and returns a workload that submits all jobs and then awaits all results.
+ * @param {Library} library
+ */
+function prepareFanOut(library) {
+  void library.work(async (job) => library.input(job));
+  return async (/** @type {Input[]} */ inputs) => {
+    const jobs = [];
+    for (let i = 0; i < inputs.length; i += BATCH_SIZE) jobs.push(...(await library.submitMany(inputs.slice(i, i + BATCH_SIZE))));
+
+    const results = await Promise.all(jobs.map(library.result));
+    if (results.some((result, i) => result.n !== inputs[i].n)) throw new Error("a result differs from its input");
+    return {};
+  };
+}
+
+/**
  * @param {Library} library
  * @returns {Promise<(inputs: Input[]) => Promise<object>>}
  */
@@ -171,6 +197,8 @@ async function prepareWorkload(library) {
       return (inputs) => submitEach(library, inputs, 1);
     case "latency":
       return prepareLatency(library);
+    case "fan-out":
+      return prepareFanOut(library);
     default:
       return (inputs) => submitBatches(library, inputs);
   }

@@ -16,6 +16,9 @@ River has a FetchCooldown of 1 ms. py-async leaves out a commit that lacks submi
 In js-submit-pair, Redis has a replica that also syncs each write, and a submit ends when "WAIT 1"
 has confirmed it. BullMQ's workers do not wait for a replica, so only submits are compared.
 
+In js-fan-out, one process submits, runs the jobs and reads their results, which equal the inputs.
+BullMQ's side waits with waitUntilFinished.
+
 A cell is the median of the rounds, with their minimum and maximum. A ratio is taken within each
 round. CPU time is user plus system time, with child processes and both nodes or both Redis servers.
 
@@ -77,6 +80,7 @@ def list_parts() -> Iterator[Part]:
     yield latency
     yield on_pair(latency)
     yield drain
+    yield js("js-fan-out", workload="fan-out", warm_up=2000, summary="submit, run, and await every result at once")
     yield replace(submit, name="js-submit-tls", transport="tls", summary="js-submit with TLS, and a token or password")
     yield replace(drain, name="js-drain-tls", transport="tls", summary="js-drain with TLS, and a token or password")
     yield replace(keys, summary="js-submit with the caller's random key or jobId")
