@@ -55,7 +55,7 @@ func (m *Meter) Stdout() io.Writer { return m.console.SafeStdout() }
 func (m *Meter) Println(line string) { m.console.Print([]string{line}, nil) }
 
 // SetWaiting marks the items as jobs that run elsewhere. The meter then estimates no time, because the jobs did not start
-// with it. Of more than maxBars jobs it counts the finished ones, because it knows the progress of only a few.
+// with it.
 func (m *Meter) SetWaiting() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -105,7 +105,7 @@ func (t *Item) Finish() {
 	t.isFinished, t.done = true, t.total
 }
 
-// totals returns the number of finished items and the finished fraction of all known work.
+// totals returns the number of finished items and the finished fraction of the work, or else of the items.
 func (m *Meter) totals() (finished int, fraction float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -116,8 +116,8 @@ func (m *Meter) totals() (finished int, fraction float64) {
 		}
 		done, total = done+float64(t.done), total+float64(t.total)
 	}
-	isWorkUnknown := m.count > maxBars || total == 0 // a program job has no total
-	if m.isWait && isWorkUnknown {
+	isWorkUnknown := m.count > maxBars || len(m.items) < m.count || total == 0 // a program job has no total
+	if isWorkUnknown {
 		done, total = float64(finished), float64(m.count)
 	}
 	return finished, ratio(done, total)
@@ -135,7 +135,11 @@ func (m *Meter) totalETA(sep string, now time.Time, fraction float64) string {
 
 func (m *Meter) logLine(now time.Time) string {
 	finished, fraction := m.totals()
-	return fmt.Sprintf("workmanager: %d of %d %s done, %d%%%s", finished, m.count, m.noun, int(100*fraction), m.totalETA(", ", now, fraction))
+	percent := int(100 * fraction)
+	if finished < m.count { // a file may be sent, but not yet accepted
+		percent = min(percent, 99)
+	}
+	return fmt.Sprintf("workmanager: %d of %d %s done, %d%%%s", finished, m.count, m.noun, percent, m.totalETA(", ", now, fraction))
 }
 
 // bars returns the lines for a terminal of the given width.
@@ -146,8 +150,7 @@ func (m *Meter) bars(now time.Time, width int) (lines []string) {
 		lines = append(lines, bar+display.Fit(text, width-len(bar)))
 	}
 	if m.count > maxBars {
-		finished, _ := m.totals()
-		fraction := ratio(float64(finished), float64(m.count))
+		finished, fraction := m.totals()
 		add(fraction, fmt.Sprintf("%d of %d %s%s", finished, m.count, m.noun, m.totalETA("  ", now, fraction)))
 		return lines
 	}

@@ -30,6 +30,31 @@ func TestMeter_barsAndLogLine(t *testing.T) {
 	check(m.logLine(now), "workmanager: 1 of 2 files done, 75%")
 }
 
+func TestMeter_logLineIsBelow100PercentUntilAllItemsAreDone(t *testing.T) {
+	for _, c := range []struct {
+		count, finished, sent int
+		want                  string
+	}{
+		{600, 444, 0, "444 of 600 files done, 74%"},
+		{600, 444, 156, "444 of 600 files done, 74%"},
+		{4, 1, 0, "1 of 4 files done, 25%"},
+		{2, 1, 1, "1 of 2 files done, 99%"},
+		{2, 2, 0, "2 of 2 files done, 100%"},
+	} {
+		m := &Meter{noun: "files", count: c.count}
+		for range c.finished {
+			m.Add("file", 10).Finish()
+		}
+		for range c.sent {
+			m.Add("file", 10).Set(10, "")
+		}
+
+		if got := m.logLine(m.began); !strings.HasSuffix(got, c.want) {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
 func TestConsole_erasesBarBeforeOtherOutput(t *testing.T) {
 	var out strings.Builder
 	c := &Console{Config: Config{Stdout: &out, Stderr: &out}, isLive: true}
