@@ -144,15 +144,15 @@ func (b *limitBody) apply(l *jobs.KindLimit) (err error) {
 		d.Retries = nil
 	} else if v.json != nil {
 		d.Retries = new(int)
-		wrong.add(v.integer(d.Retries, 0, jobs.MaxRetries))
+		wrong.add(v.withRange(v.integer(d.Retries, 0, jobs.MaxRetries), "0 to %d; give a whole number", jobs.MaxRetries))
 	}
-	if b.DefaultMaxBackoff != nil {
+	if v := (value{name: "default_max_backoff", json: b.DefaultMaxBackoff}); v.json != nil {
 		var job submission
-		wrong.add(setMaxBackoff(&job, value{name: "default_max_backoff", json: b.DefaultMaxBackoff}))
+		wrong.add(v.withRange(setMaxBackoff(&job, v), "1ms to %dd; give a duration such as 10m", jobs.MaxRetryDelay/day))
 		d.MaxBackoff = job.MaxBackoff
 	}
-	if b.DefaultTimeout != nil {
-		wrong.add(value{name: "default_timeout", json: b.DefaultTimeout}.duration(&d.Timeout, jobs.MaxTimeout))
+	if v := (value{name: "default_timeout", json: b.DefaultTimeout}); v.json != nil {
+		wrong.add(v.withRange(v.duration(&d.Timeout, jobs.MaxTimeout), "0 to %dd; give a duration such as 10m", jobs.MaxTimeout/day))
 	}
 
 	wrong.add(l.Check("body"))

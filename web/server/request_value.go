@@ -2,6 +2,8 @@ package server
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -30,6 +32,15 @@ func (v value) location() string {
 
 func (v value) invalid(kind, format string, args ...any) error {
 	return jobs.Invalid(v.location(), v.name, kind, format, args...)
+}
+
+// withRange replaces the message of a parser's error with one that names the valid range. It returns nil for nil.
+func (v value) withRange(err error, format string, args ...any) error {
+	e, ok := errors.AsType[*jobs.Error](err)
+	if !ok || len(e.Problems) == 0 {
+		return err
+	}
+	return v.invalid(e.Problems[0].Type, "%s is not from %s", jobs.Clip(string(v.json)), fmt.Sprintf(format, args...))
 }
 
 // scalar returns a parameter, the value of a JSON string, or else the JSON text itself.
