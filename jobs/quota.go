@@ -59,7 +59,7 @@ func (u *QuotaUsage) Release(caller string) {
 
 // FairShare returns the most that any caller gets when a budget is divided among demands. Small demands
 // are met in full, and the large ones share the rest equally.
-func FairShare(budget int, demands map[string]int) int {
+func FairShare[Caller comparable](budget int, demands map[Caller]int) int {
 	sorted := slices.Sorted(maps.Values(demands))
 	left := budget
 	for i, demand := range sorted {

@@ -120,6 +120,10 @@ func (n *Node) awaitPeer(ctx context.Context) {
 		return
 	}
 
+	if m.isWaiting() {
+		n.log.Info("waiting for the peer before leasing jobs", "why", m.reason())
+	}
+
 	var writeErr error
 	for m.isWaiting() && n.pair.IsAwaitingPeer() {
 		if ctx.Err() != nil {

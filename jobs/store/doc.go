@@ -191,6 +191,7 @@
 //	browser_sort.go            sorts by a value of the last attempt
 //	browser_tally.go           the counters by owner, run, label, kind and error
 //	browser_error_keys.go      matches jobs by their error
+//	browser_error_texts.go     counts the exact errors within a cause
 //	browser_activity.go        a kind's charts and lists
 //	browser_attempts.go        the attempts of a run, for its timeline
 //	browser_retrying.go        the failed attempts of open jobs

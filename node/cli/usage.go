@@ -159,7 +159,7 @@ func isInvisible(r rune) bool {
 // isJobText reports whether f sets or selects a text of a job that may have invisible characters. The node validates it.
 func isJobText(f *cli.StringFlag) bool {
 	isOfJobs := f.Category == term.GroupFilter || f.Category == term.GroupProgramJob
-	return isOfJobs && slices.Contains([]string{"name", "label", "group", "run", "search", "error"}, f.Name)
+	return isOfJobs && slices.Contains([]string{"name", "label", "group", "run", "search", "error", "error-text"}, f.Name)
 }
 
 // checkStringFlags rejects values that would create a misleadingly named file or directory:

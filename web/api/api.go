@@ -535,6 +535,10 @@ type PeerStatus struct {
 
 	SlowDisk bool `json:"slow_disk,omitempty"` // Status.SlowDisk in a recent report by the peer
 
+	// Awaited reports that this node has left its jobs to the peer, and has waited for it since its start. It does not
+	// know what the peer has read, so UnderReplicated counts every row.
+	Awaited bool `json:"awaited,omitempty"`
+
 	UnderReplicated int64   `json:"under_replicated"`   // upper bound on the rows that the peer lacks
 	LagSeconds      float64 `json:"lag_seconds"`        // age of the oldest row that the peer lacks, capped at 20 s
 	Behind          int64   `json:"behind"`             // upper bound on the rows that this node lacks

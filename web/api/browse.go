@@ -131,6 +131,17 @@ type KindFailure struct {
 	LocalOnly bool      `json:"local_only,omitempty"`
 
 	ExampleError string `json:"example_error,omitempty"`
+
+	// Texts has up to three exact errors that at least ten jobs share, unless all jobs have the same. If they were counted
+	// among only the newest jobs, TextsAmong is the number of those.
+	Texts      []ErrorText `json:"texts,omitempty"`
+	TextsAmong int64       `json:"texts_among,omitempty"`
+}
+
+// ErrorText counts the jobs that have exactly one error. JobFilter.ErrorText selects them.
+type ErrorText struct {
+	Text string `json:"error_text"`
+	Jobs int64  `json:"jobs"`
 }
 
 // FailureList is the response of GET /v1/failures, most frequent first.
@@ -191,6 +202,8 @@ type ActionRequest struct {
 
 	// State, with IDs, skips the jobs that are not in this state. It has the values of JobFilter.State.
 	State string `json:"state,omitempty" validate:"omitempty,oneof=queued leased completed failed cancelled retrying snoozed scheduled held"`
+	// States replaces State with a state for each of IDs.
+	States []string `json:"states,omitempty" validate:"dive,oneof=queued leased completed failed cancelled retrying snoozed scheduled held"`
 
 	// Delay, a duration such as "10m", or RunAt, an RFC 3339 time, is the new start for DoReschedule. The default is now.
 	Delay string `json:"delay,omitempty"`
@@ -208,6 +221,9 @@ type Action struct {
 	Ended   bool   `json:"ended"`
 	Error   string `json:"error,omitempty"` // the error that stopped the action early
 	Code    string `json:"code,omitempty"`  // the code of Error, as in Problem
+
+	// AlreadyCancelled is the part of Skipped that a cancel has found cancelled. Why is about the others, if there are any.
+	AlreadyCancelled int64 `json:"already_cancelled,omitempty"`
 
 	Runs        int   `json:"runs,omitempty"`        // active runs stopped by the action
 	Unsubmitted int64 `json:"unsubmitted,omitempty"` // inputs that the stopped runs had not yet submitted

@@ -14,6 +14,7 @@ type JobFilter struct {
 	Name      string   `json:"name,omitempty"`
 	Search    string   `json:"q,omitempty"`
 	Error     string   `json:"error,omitempty"`
+	ErrorText string   `json:"error_text,omitempty"`
 	ErrorKeys []string `json:"error_key,omitempty"`
 	Since     string   `json:"since,omitempty"` // an RFC 3339 time, or a duration before now
 }
@@ -22,7 +23,7 @@ type JobFilter struct {
 func (f *JobFilter) Params() map[string]*string {
 	return map[string]*string{
 		"state": &f.State, "kind": &f.Kind, "run": &f.Run, "label": &f.Label, "group": &f.Group, "owner": &f.Owner,
-		"name": &f.Name, "q": &f.Search, "error": &f.Error, "since": &f.Since,
+		"name": &f.Name, "q": &f.Search, "error": &f.Error, "error_text": &f.ErrorText, "since": &f.Since,
 	}
 }
 

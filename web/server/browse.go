@@ -108,7 +108,7 @@ func stateOf(in *api.JobFilter) jobs.State {
 func filterOf(where string, in *api.JobFilter) (jobs.Filter, error) {
 	f := jobs.Filter{
 		Kind: in.Kind, Run: in.Run, Label: in.Label, Group: in.Group, Owner: in.Owner,
-		Name: in.Name, Search: in.Search, Error: in.Error, ErrorKeys: in.ErrorKeys,
+		Name: in.Name, Search: in.Search, Error: in.Error, ErrorText: in.ErrorText, ErrorKeys: in.ErrorKeys,
 	}
 	if waiting := jobs.Waiting(in.State); waiting.IsValid() {
 		f.Waiting = waiting
@@ -225,6 +225,10 @@ func (s *browseServer) bulkAction(ctx context.Context, body actionBody) (a api.A
 
 	if req.Filter != nil && req.State != "" {
 		return a, jobs.Invalid("body", "state", "value_error.extra", "is allowed only with ids; give the state in the filter")
+	}
+	hasStatePerID := len(req.States) == len(req.IDs) && req.Filter == nil && req.State == ""
+	if req.States != nil && !hasStatePerID {
+		return a, jobs.Invalid("body", "states", "value_error.list", "has %d items for %d IDs; give one for each of ids, and neither state nor filter", len(req.States), len(req.IDs))
 	}
 
 	ids := make([]jobs.ID, len(req.IDs))

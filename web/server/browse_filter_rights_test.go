@@ -20,17 +20,18 @@ import (
 
 // filterValues has values for each filter parameter. Some match only alice's jobs, and some match bob's too.
 var filterValues = map[string][]string{
-	"owner":     {"alice", "bob"},
-	"state":     {"failed", "retrying", "scheduled", "held", "queued", "leased"},
-	"kind":      {"common", "alices"},
-	"run":       {"common", "alices"},
-	"label":     {"common", "alices"},
-	"group":     {"common", "alices"},
-	"name":      {"common-failed", "alices-failed"},
-	"q":         {"common", "alices"},
-	"error":     {"common", "alices"},
-	"error_key": {"common is broken", "alices is broken"},
-	"since":     {"1h"},
+	"owner":      {"alice", "bob"},
+	"state":      {"failed", "retrying", "scheduled", "held", "queued", "leased"},
+	"kind":       {"common", "alices"},
+	"run":        {"common", "alices"},
+	"label":      {"common", "alices"},
+	"group":      {"common", "alices"},
+	"name":       {"common-failed", "alices-failed"},
+	"q":          {"common", "alices"},
+	"error":      {"common", "alices"},
+	"error_key":  {"common is broken", "alices is broken"},
+	"error_text": {"common is broken", "alices is broken"},
+	"since":      {"1h"},
 }
 
 // Guarantee: credentials.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -36,8 +37,10 @@ type action struct {
 	owner       string
 	commitTime  time.Duration // of the last commit; only applyPage uses it
 	lastChanged jobs.ID       // zero until a job is changed
-	state       string        // in which the jobs were selected, as in api.JobFilter.State; "" for any
-	isByID      bool
+
+	// The jobs were selected in state by a filter, or in states by ID. See api.JobFilter.State for the values.
+	state  string
+	states map[jobs.ID]string
 
 	// Only for a reschedule: from selects the jobs by their reason for waiting, and runAt is their new start time.
 	from  jobs.Waiting
@@ -159,7 +162,7 @@ func (b *Browser) checkBehind(ctx context.Context, a *action, ids []jobs.ID, q j
 }
 
 func newAction(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs.ListQuery) (a *action, err error) {
-	a = &action{Action: api.Action{Do: req.Do, Jobs: int64(len(ids))}, owner: rights.OwnerOf(ctx), state: req.State, isByID: len(ids) > 0}
+	a = &action{Action: api.Action{Do: req.Do, Jobs: int64(len(ids))}, owner: rights.OwnerOf(ctx), states: statesByID(req, ids)}
 	if req.Filter != nil && len(req.Filter.Names()) > 0 {
 		a.Filters = append([]string{}, req.Filter.Names()...) // nil would omit the member
 	}
@@ -171,6 +174,20 @@ func newAction(ctx context.Context, req api.ActionRequest, ids []jobs.ID, q jobs
 		a.runAt, err = time.Parse(time.RFC3339Nano, req.RunAt)
 	}
 	return a, err
+}
+
+// statesByID returns the state that a request expects of each job. It is empty if the request names none.
+func statesByID(req api.ActionRequest, ids []jobs.ID) map[jobs.ID]string {
+	states := req.States
+	if req.State != "" {
+		states = slices.Repeat([]string{req.State}, len(ids))
+	}
+
+	byID := map[jobs.ID]string{}
+	for i, state := range states {
+		byID[ids[i]] = state
+	}
+	return byID
 }
 
 var errStopping = jobs.Errorf(jobs.CodeStopping, "this node is stopping; repeat the action at the peer to finish it")
@@ -295,8 +312,15 @@ func (b *Browser) eachPage(ctx context.Context, q jobs.ListQuery, limit int64, v
 
 // skip counts a job that the action does not change. The caller holds Browser.mu.
 func (a *action) skip(why error) {
+	hasOtherReason := a.Skipped > a.AlreadyCancelled
 	a.Skipped++
-	a.Why = cmp.Or(a.Why, why.Error())
+	switch {
+	case errors.Is(why, errAlreadyCancelled):
+		a.AlreadyCancelled++
+		a.Why = cmp.Or(a.Why, why.Error())
+	case !hasOtherReason:
+		a.Why = why.Error()
+	}
 }
 
 // applyPage changes jobs in small commits, so that other writes wait little. A job that is not yet cancelled may start,
@@ -343,7 +367,7 @@ func (b *Browser) applyOrHalve(ctx context.Context, a *action, ids []jobs.ID) er
 // skipOtherStates skips the jobs that are not in the action's state, and returns the others. Unlike stateGuard, it
 // also covers hash jobs and retries. A filter's search has already done this.
 func (b *Browser) skipOtherStates(ctx context.Context, a *action, ids []jobs.ID) ([]jobs.ID, error) {
-	if a.state == "" || !a.isByID {
+	if len(a.states) == 0 {
 		return ids, nil
 	}
 	views, err := b.existingJobs(ctx, ids)
@@ -366,16 +390,20 @@ func (b *Browser) skipOtherStates(ctx context.Context, a *action, ids []jobs.ID)
 
 // checkState returns an error if the action names a state, and the job has another.
 func (a *action) checkState(v *jobs.View) error {
-	isWaiting := v.State() == jobs.StateQueued && v.Task != nil && string(v.Task.Waiting()) == a.state
-	if a.state == "" || a.state == string(v.State()) || isWaiting {
+	want := cmp.Or(a.states[v.ID], a.state)
+	isWaiting := v.State() == jobs.StateQueued && v.Task != nil && string(v.Task.Waiting()) == want
+	switch {
+	case want == "" || want == string(v.State()) || isWaiting:
 		return nil
+	case a.Do == api.DoCancel && v.Ended():
+		return errEnded(&v.Job)
 	}
-	return fmt.Errorf("job %s is no longer %s", v.ID, a.state)
+	return fmt.Errorf("job %s is no longer %s", v.ID, want)
 }
 
 // stateGuard returns checkState for the transaction of a cancel or purge, since a job may start until then.
 func (b *Browser) stateGuard(a *action) store.Guard {
-	if a.state == "" {
+	if a.state == "" && len(a.states) == 0 {
 		return nil
 	}
 

@@ -102,3 +102,47 @@ func TestAct_cancelOfRunningJobsStopsAHashJob(t *testing.T) {
 		}
 	}
 }
+
+func TestAct_checksEachJobAgainstItsOwnState(t *testing.T) {
+	t.Parallel()
+	m := newGroupModel(t, 0)
+	m.add(1, member("", ""))
+	m.leaseReady()
+	m.add(2, member("", ""))
+	req := m.requestFor(api.DoCancel, "", true)
+	for _, v := range m.all {
+		req.States = append(req.States, string(v.State()))
+	}
+
+	start := jobs.LeaseQuery{Kind: "mail", Worker: "w", TTL: time.Hour}
+	var started *jobs.TaskLease
+	m.beforeCommit = sync.OnceFunc(func() { started = jobstest.Must(m.tasks.Dispatcher.Lease(t.Context(), start)) })
+	m.afterCommit = func() {}
+	if a, _ := m.post(req); a.Changed != 2 || a.Skipped != 1 || a.AlreadyCancelled != 0 {
+		t.Errorf("%+v, want the running and the queued job cancelled, and the started one skipped", a)
+	}
+	m.wantTotals(jobs.Totals{Leased: 1, Cancelled: 2})
+
+	why := fmt.Sprintf("job %s is no longer queued", started.Job.ID)
+	if a, _ := m.post(req); a.Changed != 0 || a.Skipped != 3 || a.AlreadyCancelled != 2 || a.Why != why {
+		t.Errorf("the same request again: %+v, want 2 jobs already cancelled, and the reason %q", a, why)
+	}
+}
+
+func TestAct_refusesStatesThatDoNotMatchTheIDs(t *testing.T) {
+	t.Parallel()
+	m := newFilterModel(t, nil)
+	ids := []string{jobs.ID{1}.String()}
+	for _, req := range []api.ActionRequest{
+		{IDs: ids, States: []string{"queued", "queued"}},
+		{IDs: ids, States: []string{""}},
+		{IDs: ids, States: []string{"running"}},
+		{IDs: ids, States: []string{"queued"}, State: "queued"},
+		{Filter: &api.JobFilter{Kind: "mail"}, States: []string{"queued"}},
+	} {
+		req.Do = api.DoCancel
+		if _, isValid := m.post(req); isValid {
+			t.Errorf("%+v is accepted", req)
+		}
+	}
+}

@@ -190,6 +190,7 @@ func matches(f *api.JobFilter, v *jobs.View) bool {
 		is(f.Name, t.Name),
 		strings.HasPrefix(strings.ToLower(t.Name), strings.ToLower(f.Search)),
 		f.Error == "" || hasText(errorOf(v, f.State)) || slices.ContainsFunc(keysOf(v, f.State), hasText),
+		is(f.ErrorText, errorOf(v, f.State)),
 		f.ErrorKeys == nil || slices.ContainsFunc(keysOf(v, f.State), isKey),
 		!v.CreatedAt.Before(since),
 	}, false)
@@ -227,7 +228,7 @@ func filterLike(rng *rand.Rand, v *jobs.View, state string, params []string) api
 	values := map[string]string{
 		"kind": cmp.Or(v.Kind, jobs.ChainKind), "run": cmp.Or(t.Tags.Run, "logs"), "label": cmp.Or(t.Tags.Label, "day"),
 		"group": cmp.Or(t.Group.Key, "acct-7"), "owner": v.Owner, "name": cmp.Or(t.Name, "in-1"), "q": cmp.Or(t.Name, "in")[:2],
-		"error": partOf(rng, pick(rng, failure, key)), "since": v.CreatedAt.Format(time.RFC3339Nano),
+		"error": partOf(rng, pick(rng, failure, key)), "error_text": failure, "since": v.CreatedAt.Format(time.RFC3339Nano),
 	}
 	f := api.JobFilter{State: state}
 	for _, name := range params {
@@ -481,6 +482,12 @@ func TestFilters_byErrorMatchModel(t *testing.T) {
 		}
 		for _, key := range slices.Sorted(maps.Keys(keys)) {
 			filters = append(filters, api.JobFilter{State: state, Error: key}, api.JobFilter{State: state, ErrorKeys: []string{key}})
+		}
+		for _, text := range modelErrors {
+			filters = append(filters, api.JobFilter{State: state, ErrorText: text})
+		}
+		for _, text := range []string{"NO SPACE", "no spac", "customer # not found"} {
+			filters = append(filters, api.JobFilter{State: state, ErrorText: text})
 		}
 		for _, f := range filters {
 			m.checkList(f, "newest")

@@ -3,6 +3,7 @@ package browse
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -35,9 +36,11 @@ func refusal(do string, v *jobs.View) error {
 	return nil
 }
 
+var errAlreadyCancelled = errors.New("already cancelled")
+
 func errEnded(j *jobs.Job) error {
 	if j.Rank == jobs.Cancelled {
-		return fmt.Errorf("job %s is already cancelled", j.ID)
+		return fmt.Errorf("job %s is %w", j.ID, errAlreadyCancelled)
 	}
 	return fmt.Errorf("job %s has already %s", j.ID, j.Rank)
 }

@@ -42,6 +42,9 @@ func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.F
 	if err := b.sampleErrors(ctx, f, byError); err != nil {
 		return l, err
 	}
+	if err := b.Store.Browser.CountTexts(ctx, f, slices.Concat(byError...)); err != nil {
+		return l, err
+	}
 
 	j := judge{store: b.Store.Browser, owner: f.Owner, completed: map[string][]jobs.Task{}}
 	for _, kinds := range byError {
@@ -51,6 +54,7 @@ func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.F
 				Kind: c.Kind, Jobs: c.Jobs, FirstAt: c.FirstAt, LastAt: c.LastAt, LocalOnly: areLocalOnly(c.Latest),
 				ExampleError: c.Example, Example: strings.Join(jobs.QuotedValues(c.Example), ", "),
 			}
+			addTexts(&k, c)
 			k.Workers, k.Verdict, err = j.blame(ctx, c)
 			if err != nil {
 				return l, err
@@ -61,6 +65,16 @@ func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.F
 	}
 
 	return l, nil
+}
+
+// addTexts copies the exact errors of a cause.
+func addTexts(k *api.KindFailure, c *store.KindError) {
+	for _, text := range c.Texts {
+		k.Texts = append(k.Texts, api.ErrorText(text))
+	}
+	if c.Examined < c.Jobs {
+		k.TextsAmong = c.Examined
+	}
 }
 
 // splitByError splits counts into runs with the same error.

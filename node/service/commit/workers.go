@@ -78,9 +78,11 @@ func (ws *Workers) Draining(w jobs.Worker) (isDraining, isSent bool) {
 func remote(name string) jobs.Worker { return jobs.Worker{Name: name, Instance: "any"} }
 
 // IsBarred reports whether a remote worker is draining or quarantined.
-func (ws *Workers) IsBarred(name string) bool {
+func (ws *Workers) IsBarred(name string) bool { return ws.IsDraining(name) || ws.IsQuarantined(name) }
+
+func (ws *Workers) IsDraining(name string) bool {
 	isDraining, _ := ws.Draining(remote(name))
-	return isDraining || ws.IsQuarantined(name)
+	return isDraining
 }
 
 func (ws *Workers) IsQuarantined(name string) bool { return ws.QuarantineReason(remote(name)) != "" }

@@ -360,6 +360,9 @@ func (m *Manager) status(decisions int) api.FleetStatus {
 	s := m.scheduler.Load()
 	if s == nil {
 		st := api.FleetStatus{Kind: m.cfg.Kind, Instances: []api.Instance{}}
+		if plan, err := m.cfg.Plan(""); err == nil {
+			st.Min, st.Max = plan.Min, plan.Max
+		}
 		if why := m.startError.Load(); why != nil {
 			st.Paused = *why
 		}

@@ -358,12 +358,14 @@ func (ws *Workers) Names(kind, owner, run string, registered bool) []string {
 }
 
 // AllWorkers returns the names of the program workers of both nodes, including each "workmanager run" process
-// (invocation) that executes jobs itself.
+// (invocation) that executes jobs itself. It omits draining workers, which take no more jobs.
 func (ws *Workers) AllWorkers() map[string]bool {
 	names := map[string]bool{}
 	for a := range ws.allOffers() {
 		names[a.worker] = true
 	}
+	maps.DeleteFunc(names, func(name string, _ bool) bool { return ws.roster.IsDraining(name) })
+
 	invocations := ws.browser.Invocations()
 	for _, v := range slices.Concat(invocations.Live()...) {
 		if v.Slots > 0 {

@@ -175,7 +175,7 @@ func (ws *Workers) newCensus(ctx context.Context, kinds []string, offers map[wor
 	return c, err
 }
 
-// Workers is Workers.Names for the snapshot.
+// Workers is Workers.Names for the snapshot, without the draining workers.
 func (c *Census) Workers(kind, owner string) []string {
 	isRegistered := c.programs.Find(kind) != nil
 	names := []string{}
@@ -185,7 +185,7 @@ func (c *Census) Workers(kind, owner string) []string {
 		}
 	}
 	slices.Sort(names)
-	return slices.Compact(names)
+	return slices.DeleteFunc(slices.Compact(names), c.workers.roster.IsDraining)
 }
 
 // lacksRuns reports whether a worker takes only jobs that have a run, and its owner's open jobs of the kind all have none.

@@ -60,6 +60,22 @@ func forecast(s *api.Status, o forecastInput) api.Forecast {
 	return f
 }
 
+// forecastWaitForPeer replaces both forecasts while the node waits for its peer. The jobs that look open may have ended,
+// and no worker would get them.
+func forecastWaitForPeer(s *api.Status) {
+	if !s.Peer.Awaited {
+		return
+	}
+
+	peer := PeerName(&s.Peer)
+	s.Forecast = api.Forecast{
+		State:  api.ForecastSplit,
+		Text:   fmt.Sprintf("Node %s waits for %s, and its figures may be old", s.Node, peer),
+		Reason: fmt.Sprintf("Start %s, which may have jobs and results that this node lacks.", peer),
+	}
+	s.Plain = s.Forecast
+}
+
 const (
 	nothingQueued = "Nothing queued"
 	// lostAfter is how long a peer is down before the forecast suggests that it may be lost.

@@ -82,6 +82,9 @@ func hasNeverConnected(p *api.PeerStatus) bool {
 
 // describeCopies reports how many jobs the peer may lack, or have only in an earlier state.
 func describeCopies(p *api.PeerStatus) string {
+	if p.Awaited {
+		return "this node waits for it, and its figures may be old"
+	}
 	if n := p.UnderReplicated + p.PeerArriving; n > 0 {
 		return "the latest state of up to " + jobs.Plural(n, "job") + " may be on this node's disk only"
 	}

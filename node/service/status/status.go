@@ -275,6 +275,7 @@ func (r *Reader) Status(ctx context.Context) (api.Status, error) {
 	if err := r.addPauses(ctx, &st); err != nil {
 		return st, err
 	}
+	forecastWaitForPeer(&st)
 	st.AllKinds = r.kindTotals(&st)
 	if r.cfg.Stall != nil {
 		st.Stranded = findStranded(&st, r.cfg.Stall())
@@ -358,6 +359,7 @@ func (r *Reader) peer() api.PeerStatus {
 
 	if err := r.pair.Behind(); err != nil {
 		st.Stale = err.Error()
+		st.Awaited = st.Session == "down" && st.Refused == "" && r.pair.IsAwaitingPeer() && r.pair.PeerTooOld() == nil
 	}
 
 	open := r.store.JobTable.CountsOf(p.Node).Open

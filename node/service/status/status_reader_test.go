@@ -132,6 +132,23 @@ func TestExplain_namesUnmetNeed(t *testing.T) {
 	}
 }
 
+func TestStatus_drainingWorkerIsNotCounted(t *testing.T) {
+	f := newFixture(t)
+	f.cfg.ProgramWorkers = f.tasks.Workers.AllWorkers
+	for _, worker := range []string{"drained", "kept"} {
+		f.submit("gzip", jobs.Needs{})
+		f.lease(worker)
+	}
+
+	_, roster := f.queue.Shared()
+	roster.SetInstructions(map[string]jobs.Instructions{"drained": {Drain: true}})
+	st := jobstest.Must(f.Status(t.Context()))
+	listed := jobstest.Must(f.tasks.Workers.Census(t.Context(), nil)).Workers("gzip", "")
+	if st.AllKinds.ProgramWorkers != 1 || st.Kinds[0].Workers != 1 || len(listed) != 1 {
+		t.Errorf("%d workers in all, %d of the kind, and the list %q; want only the kept one", st.AllKinds.ProgramWorkers, st.Kinds[0].Workers, listed)
+	}
+}
+
 func TestStatus_hidesKindsAndSchedulerMessagesFromClients(t *testing.T) {
 	f := newFixture(t)
 	_, _, err := f.tasks.Registrar.AddProgram(t.Context(), registry.Program{ID: jobs.ID{99}, Name: "secret", Command: []string{"cat"}}, nil)

@@ -36,6 +36,7 @@ func filterFlags() []cli.Flag {
 		filterFlag("label", "select jobs with the label `TEXT`"),
 		filterFlag("search", "select jobs whose name or ID begins with `TEXT`"),
 		filterFlag("error", "select failed jobs, or with --state retrying those jobs, whose error contains `TEXT`, as written or as 'job ls --by error' groups it"),
+		filterFlag("error-text", "like --error, but select the jobs whose whole error is exactly `TEXT`"),
 		filterFlag("since", "select jobs submitted since `TIME`: a duration such as 2h or 7d, a UTC date, or a time with a zone"),
 	}
 }
@@ -75,7 +76,7 @@ func flagOfParam(param string) string {
 	if param == "q" {
 		return "search"
 	}
-	return param
+	return strings.ReplaceAll(param, "_", "-")
 }
 
 // formatFilter returns the flags that select the same jobs as f, quoted for a shell.
@@ -182,7 +183,7 @@ func applyAction(c *cli.Context, ui *term.Terminal, private PrivateNode, req api
 
 // printNoMatchHints explains why no job may have matched f.
 func printNoMatchHints(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *client.Client, f api.JobFilter) {
-	if f.Error != "" && isTableFormat(c) {
+	if cmp.Or(f.Error, f.ErrorText) != "" && isTableFormat(c) {
 		if retrying := describeRetrying(c, cl, f); retrying != "" {
 			ui.Say("hint: --error selects failed jobs; %s%s", retrying, term.NodeArg(c))
 			return

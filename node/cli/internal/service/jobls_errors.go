@@ -24,7 +24,7 @@ func listByError(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *cli
 	case c.String("by") != "error":
 		return term.Usagef("--by must be error: %q given", c.String("by"))
 	case s.Search != "" || s.After != "" || !hasErrors:
-		return term.Usagef("--by error lists failed jobs and can be combined only with --kind, --run, --owner, --group, --label, --error, --since and --state retrying")
+		return term.Usagef("--by error lists failed jobs and can be combined only with --kind, --run, --owner, --group, --label, --error, --error-text, --since and --state retrying")
 	case f == term.FormatID && c.IsSet("output"):
 		return term.Usagef("-o id cannot be used with --by error; use -o table, json or jsonl")
 	}
@@ -42,6 +42,11 @@ func listByError(c *cli.Context, ui *term.Terminal, private PrivateNode, cl *cli
 	}
 	if err := printFailures(ui.Stdout, f, l.Failures); err != nil {
 		return err
+	}
+	if f == term.FormatTable || f == formatWide {
+		if err := printErrorTexts(ui, f, l.Failures); err != nil {
+			return err
+		}
 	}
 
 	if l.AtLeast {
@@ -102,6 +107,35 @@ func printFailures(stdout io.Writer, format string, failures []api.Failure) erro
 		return term.PrintTable(stdout, head, rows)
 	}
 	return printFitted(stdout, head, rows)
+}
+
+// printErrorTexts prints a table of the exact errors within the causes, if any cause has several.
+func printErrorTexts(ui *term.Terminal, format string, failures []api.Failure) error {
+	var rows [][]any
+	hint := "select the jobs with an exact error with --error-text"
+	isPartial := false
+	for _, failure := range failures {
+		for _, k := range failure.ByKind {
+			for _, text := range k.Texts {
+				rows = append(rows, []any{text.Jobs, k.Kind, formatCell(text.Text)})
+				isPartial = isPartial || k.TextsAmong > 0
+			}
+		}
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	if isPartial {
+		hint += "; some were counted among the newest jobs only, so there may be more"
+	}
+
+	printTable := printFitted
+	if format == formatWide {
+		printTable = term.PrintTable
+	}
+	err := printTable(ui.Stdout, []string{"JOBS", "KIND", "EXACT ERROR"}, rows)
+	ui.Say("%s", hint)
+	return err
 }
 
 // exampleOf returns a real error with the given key, or "" if it equals the key.

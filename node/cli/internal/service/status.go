@@ -336,6 +336,8 @@ const maxLag = 20
 func describeUnsent(peer api.PeerStatus) string {
 	count := jobs.Plural(peer.UnderReplicated, "job")
 	switch {
+	case peer.Awaited:
+		return "unknown"
 	case peer.LagSeconds >= maxLag:
 		return count + ", over 20s old"
 	case peer.LagSeconds > 0:
