@@ -4,7 +4,7 @@ import { count, plain, plural } from "./format.js";
 import { call, changed, isPrivate, state } from "./store.js";
 import { query, refresh } from "./data.js";
 import { describeFilter, summaryFilter } from "./filters.js";
-import { Ask } from "./parts.js";
+import { Ask, stateWord } from "./parts.js";
 
 let question = null, notice = null;
 
@@ -48,9 +48,24 @@ export function Dialogs() {
 
 const post = (body) => call("POST", "v1/jobs/actions", body);
 
-/** Starts an action on target, which is {ids, state} or {filter}. The node refuses if more than expect jobs match. */
+/** Starts an action on target, which is {ids, states} or {filter}. The node refuses if more than expect jobs match. */
 async function startAction(action, target, expect) {
   showProgress(await post({ do: action, ...target, expect }).finally(refresh)).catch(notifyError);
+}
+
+/** Describes an action that has ended. verb says what it does to a job. */
+function describeResult(a, verb) {
+  const repeated = a.already_cancelled ?? 0;
+  const skipped = a.skipped - repeated;
+  const sentences = [
+    !a.jobs && !a.runs && "No job matches any more.",
+    a.jobs > repeated && `${plural(a.changed, "job")} ${verb}.`,
+    a.runs && `${plural(a.runs, "run")} stopped, with ${plural(a.unsubmitted ?? 0, "input")} not yet submitted.`,
+    repeated && `${count(repeated)} already cancelled.`,
+    skipped && `${count(skipped)} skipped: ${a.why}.`,
+    a.error,
+  ];
+  return { text: sentences.filter(Boolean).join(" "), level: a.error ? "bad" : skipped ? "warn" : "good" };
 }
 
 async function showProgress(a) {
@@ -60,7 +75,8 @@ async function showProgress(a) {
     await new Promise((resolve) => setTimeout(resolve, 500));
     a = await call("GET", "v1/actions/" + a.id);
   }
-  notify(`${plural(a.changed, "job")} ${verb}.${a.runs ? ` ${plural(a.runs, "run")} stopped, with ${plural(a.unsubmitted ?? 0, "input")} not yet submitted.` : ""}${a.skipped ? ` ${count(a.skipped)} skipped: ${a.why}.` : ""} ${a.error ?? ""}`, a.error ? "bad" : a.skipped ? "warn" : "good");
+  const { text, level } = describeResult(a, verb);
+  notify(text, level);
   refresh();
 }
 
@@ -92,13 +108,17 @@ function questionFor(action, target, plan) {
     case "purge":
       return { yes: "Purge " + jobs, text: `Inputs and outputs are erased${state.status?.peer.session === "none" ? "" : " on both nodes"}.` + final };
   }
-  const mayRun = (target.state ?? target.filter?.state ?? "leased") === "leased";
-  return { yes: "Cancel " + jobs, text: (mayRun ? "Running programs are stopped." : "Jobs that have started are skipped.") + final };
+  const states = target.states ?? [target.filter?.state ?? "leased"];
+  const effects = [
+    states.includes("leased") && "Running programs are stopped.",
+    states.some((s) => s !== "leased") && "Queued jobs that have started are skipped.",
+  ];
+  return { yes: "Cancel " + jobs, text: effects.filter(Boolean).join(" ") + final };
 }
 
 /** Lists all conditions by which a target selects its jobs. */
 function describeTarget(target) {
-  if (target.ids) return describeFilter({ state: target.state });
+  if (target.ids) return describeFilter({ state: [...new Set(target.states)].map(stateWord).join(" or ") });
   return describeFilter(target.filter) || "No filter is set.";
 }
 

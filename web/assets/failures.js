@@ -39,21 +39,38 @@ function abridge(error) {
   return chars.join("");
 }
 
+/** The buttons for the n jobs that filter selects within a cause. error is their key or their exact error. */
+function Buttons({ cause, filter, error, n }) {
+  const { action, button } = variants[filter.state];
+  const subject = `${plain(uncolour(error))} in ${cause.kind}`;
+  return html`<div class="acts"><a class="button small" href=${jobsURL(filter)} aria-label=${"Show: " + subject}>Show</a>
+    ${canRetry(cause) && html`<button class="small" aria-label=${`${button(n)} ${subject}`} onClick=${() => confirmAction(action, { filter })}>${button(n)}</button>`}</div>`;
+}
+
+/** Lists the frequent exact errors of a cause, whose jobs filter selects. */
+function Texts({ cause, filter, atLeast }) {
+  const row = ({ error_text: error, jobs }) => {
+    const n = count(jobs) + (cause.texts_among ? "+" : atLeast);
+    return html`<li key=${error}><span class="num">${n}</span><p>${errorText(abridge(error))}</p>
+      <${Buttons} cause=${cause} filter=${{ ...filter, error_text: error }} error=${error} n=${n} /></li>`;
+  };
+  return html`<div class="texts"><ul class="rows">${cause.texts.map(row)}</ul>
+    ${cause.texts_among && html`<p class="sub">Counted among the newest ${plural(cause.texts_among, "job")}.</p>`}</div>`;
+}
+
 /** atLeast is "+" if the count is a lower bound. */
 function Cause({ cause, filter, atLeast }) {
-  const { action, button } = variants[filter.state];
   const own = { ...filter, kind: cause.kind, error_key: [cause.error_key] };
   const n = count(cause.jobs) + atLeast;
-  const subject = `${plain(uncolour(cause.error_key))} in ${cause.kind}`;
   const facts = ["Kind " + cause.kind, exit.exec(cause.error_key)?.[1], "last at " + when(cause.last_at)];
-  const example = cause.example_error !== cause.error_key && cause.example_error;
+  const example = !cause.texts && cause.example_error !== cause.error_key && cause.example_error;
   return html`<li><span class=${"n " + filter.state}>${n}</span>
     <div><p class="name">${errorText(abridge(cause.error_key))}</p>
       ${example && html`<p>For example: ${errorText(abridge(example))}</p>`}
       <p class="sub">${facts.filter(Boolean).join(" · ")}</p>
       ${filter.state === "failed" && html`<p class="sub"><${Verdict} g=${cause} /></p>`}</div>
-    <div class="acts"><a class="button small" href=${jobsURL(own)} aria-label=${"Show: " + subject}>Show</a>
-      ${canRetry(cause) && html`<button class="small" aria-label=${`${button(n)} ${subject}`} onClick=${() => confirmAction(action, { filter: own })}>${button(n)}</button>`}</div></li>`;
+    <${Buttons} cause=${cause} filter=${own} error=${cause.error_key} n=${n} />
+    ${cause.texts && html`<${Texts} cause=${cause} filter=${own} atLeast=${atLeast} />`}</li>`;
 }
 
 /** jobs is the number of jobs in the state that match filter. brief selects the overview's short form. */

@@ -23,6 +23,7 @@ export const filters = {
   name: { label: "Name", flag: "search", isChip: true },
   error: { label: "Error contains" },
   error_key: { label: "Error", flag: "error", isChip: true },
+  error_text: { label: "Exact error", flag: "error-text", isChip: true },
 };
 
 /** The values of the state filter that select queued jobs by the reason for their delay. */
@@ -35,7 +36,7 @@ export const selectsDelayed = (filter) => delayStates.includes(String(filter.sta
  * Reports whether a filter selects by error, which only failed and retrying jobs can match.
  * @param {Filter} filter
  */
-export const selectsErrors = (filter) => Boolean(filter.error || filter.error_key);
+export const selectsErrors = (filter) => Boolean(filter.error || filter.error_key || filter.error_text);
 
 /**
  * Reports whether the jobs of a filter wait for a time, which "Run now" can change.

@@ -113,6 +113,15 @@ export function plain(s = "") {
   return s.replace(unseen, (c) => c === "\n" ? "\\n" : "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
 }
 
+/** Matches an escape of JSON. Its group is set if that stands for a whole character beyond ASCII. */
+const jsonEscape = /\\u(d[89ab][\da-f]{2}\\ud[c-f][\da-f]{2}|(?!00[0-7]|d[89a-f])[\da-f]{4})|\\./gi;
+
+/** Replaces escapes such as \u00dc with their characters, if s begins like JSON. Python writes them for all but ASCII. */
+export function unescapeJSON(s) {
+  if (!/^\s*[{["]/.test(s)) return s;
+  return s.replace(jsonEscape, (escape, code) => code ? JSON.parse(`"${escape.toLowerCase()}"`) : escape);
+}
+
 /** Removes the colour codes of a terminal. */
 export const uncolour = (s = "") => s.replace(/\x1b(?:\[[\d;:]*[mK]|\(B)/g, "");
 

@@ -5,10 +5,13 @@ import { isPrivate, state } from "./store.js";
 import { jobsURL, kindURL, query, useData } from "./data.js";
 import { Pause, pauseOf } from "./actions.js";
 import { Schedules } from "./schedules.js";
-import { Badge, base, Card, curl, Line, Problem, quote, Scroll, stateWord, text } from "./parts.js";
+import { Badge, base, Card, curl, Line, Problem, quote, Scroll, stateWord, text, WorkerRow } from "./parts.js";
+
+/** Reports whether no worker could help: a private node has none, and a node that waits for its peer refuses them. */
+const takesNoWorkers = () => isPrivate() || state.status?.peer.awaited;
 
 /** Reports whether a kind has due program jobs that no worker may lease. */
-export const hasNoWorker = (k) => !isPrivate() && k.unserved > 0 && !k.paused;
+export const hasNoWorker = (k) => !takesNoWorkers() && k.unserved > 0 && !k.paused;
 
 /** The measures of a kind's need for attention, most urgent first. Activity has only three levels, so that rows seldom move. */
 const measures = [
@@ -54,7 +57,7 @@ function statusOf(k) {
   if (hasNoWorker(k)) return [["▲", "warn"], "no worker"];
   if (k.overdue && k.overdue >= t.leased) return [["▲", "warn"], "overdue"];
   if (t.queued + t.leased === (k.delayed ?? 0)) return k.retrying ? [["▲", "warn"], "retrying"] : [["○", "soft"], "idle"];
-  if (isPrivate() && !k.workers.length) return [["○", "soft"], "waiting"];
+  if (takesNoWorkers() && !k.workers.length) return [["○", "soft"], "waiting"];
   const left = (state.status?.kinds?.find(({ kind }) => kind === k.kind) ?? k).left_seconds; // the headline's figure; a client's status has no kinds
   return [["▶", "busy"], "active", left >= 5 && about(left) + " left"];
 }
@@ -122,12 +125,21 @@ export function KindList({ list, error, most }) {
   <//>`;
 }
 
+/** A worker and its kinds. A link to a worker of the fleet leads to its row in that table instead. */
+function Offer({ name, kinds }) {
+  const isInFleet = state.status?.fleet.instances.some((i) => i.id === name);
+  const isSetAside = state.status?.all_kinds?.set_aside_names?.includes(name);
+  const offered = kinds.filter((k) => k.workers.includes(name)).map((k) => k.kind);
+  return html`<${isInFleet ? "tr" : WorkerRow} name=${isInFleet ? null : name}>
+    <th scope="row"><code>${text(name)}</code> ${isSetAside && html`<${Badge} look=${["■", "bad"]} word="set aside" />`}</th><td>${abridgeList(offered, 6)}</td><//>`;
+}
+
 export function Offers({ kinds }) {
   const workers = [...new Set(kinds.flatMap((k) => k.workers))].sort();
   const unlisted = (state.status?.all_kinds?.program_workers ?? 0) - workers.length;
   return (workers.length > 0 || unlisted > 0) && !isPrivate() && html`<${Card} id="offers" title="Program workers of the last minute">${workers.length > 0 && html`<${Scroll} label="Table of workers and kinds" tall>
     <table class="wrap"><caption class="hidden">Workers and their kinds</caption><thead><tr><th scope="col">Worker</th><th scope="col">Kinds</th></tr></thead>
-      <tbody>${workers.map((w) => html`<tr><th scope="row"><code>${text(w)}</code></th><td>${abridgeList(kinds.filter((k) => k.workers.includes(w)).map((k) => k.kind), 6)}</td></tr>`)}</tbody></table><//>`}
+      <tbody>${workers.map((w) => html`<${Offer} key=${w} name=${w} kinds=${kinds} />`)}</tbody></table><//>`}
     ${unlisted > 0 && html`<p class="hint">Not listed: ${plural(unlisted, "worker")} for kinds of which you have no jobs.</p>`}<//>`;
 }
 

@@ -1,7 +1,7 @@
 // The stdout and stderr of a job's latest attempt, live while a run or a handler process executes the job.
 import { html, useEffect, useRef, useState } from "./lib/preact-htm.js";
 import { plain, uncolour } from "./format.js";
-import { call, ended } from "./store.js";
+import { call, ended, isPrivate } from "./store.js";
 import { Card, Copy, Problem, text } from "./parts.js";
 
 const maxShown = 64 << 10;
@@ -51,14 +51,24 @@ export function Stream({ name, stream, children }) {
     ${(stream.note || stream.isCut) && html`<p class="hint">${text(stream.note ?? "Earlier output is not shown.")}</p>`}</div>`;
 }
 
+/** Returns the worker of a job's last attempt if it may be part of an application, which measures no CPU time. */
+function applicationWorker(job) {
+  const last = job.tries?.at(-1);
+  const isMeasured = last?.cpu_seconds || last?.max_rss_bytes;
+  return ended(job) && !isMeasured && !job.purged && !isPrivate() && last?.worker;
+}
+
 function Streams({ job }) {
   const { stdout, stderr, waiting, problem } = useLogs(job);
   // The Output card covers a completed job's stdout, unless only this card has the bytes.
   const hasStdout = stdout && (!job.output || job.output_expired && stdout.text), isEmpty = stderr && !(hasStdout && (stdout.text || stdout.note)) && !stderr.text;
-  if (isEmpty && job.output) return null;
+  const worker = (isEmpty || job.state === "failed") && applicationWorker(job); // such a worker uploads only a stack trace
+  if (isEmpty && job.output && !worker) return null;
   return html`<${Card} id="logs" title="Logs">${hasStdout && html`<${Stream} name="stdout" stream=${stdout} />`}
     ${stderr && html`<${Stream} name="stderr" stream=${stderr}>${ended(job) && job.stderr_tail && html`<a class="button small" href=${`v1/jobs/${job.id}/stderr`} download="">Download all</a>`}<//>`}
-    ${(waiting || isEmpty) && html`<p class="empty">${waiting ? text(waiting) : ended(job) ? "None." : "Nothing printed yet."}</p>`}<${Problem} error=${problem} /><//>`;
+    ${(waiting || isEmpty) && html`<p class="empty">${waiting ? text(waiting) : ended(job) ? "None." : "Nothing printed yet."}</p>`}
+    ${worker && html`<p class="hint">A worker inside an application does not upload what its handlers print: look in that worker's own log (<code>${text(worker)}</code>). <a href="docs/workers#environment-and-logs">Handler processes</a> do.</p>`}
+    <${Problem} error=${problem} /><//>`;
 }
 
 export const Logs = ({ job }) => html`<${Streams} key=${job.id + job.purged} job=${job} />`;

@@ -2,7 +2,8 @@
 import { html, useState } from "./lib/preact-htm.js";
 import { about, age, bytes, clock, count, money, plural, seconds, short, when } from "./format.js";
 import { call, state } from "./store.js";
-import { Ask, base, Card, errorText, Problem, Scroll, text } from "./parts.js";
+import { Ask, base, Card, errorText, Problem, Scroll, text, WorkerRow } from "./parts.js";
+import { notify } from "./actions.js";
 import { runName, runURL, useData } from "./data.js";
 import { Offers } from "./kinds.js";
 
@@ -70,11 +71,13 @@ export function Nodes({ s }) {
   const heard = p.heard_at ? seconds(s.now) - seconds(p.heard_at) : 0;
   const skew = Math.abs(p.clock_skew_seconds);
   const lag = p.lag_seconds >= 20 ? "over 20 s" : p.lag_seconds > 0 ? about(p.lag_seconds) + " old" : "";
+  const isBound = p.under_replicated > 0 && !p.peer_complete; // the node does not know what its peer has read
+  const unsent = (isBound ? "up to " : "") + plural(p.under_replicated, "job") + (lag && ", " + lag);
   const cores = ["Cores for hash jobs", count(localCores(s)), p.heard && !isDown ? count(p.workers) : "unknown"];
   const rows = [
     ["State", mark(nodeState(s)), html`${mark(session(p))}<span class="soft">${isDown || !p.heard_at ? "" : heard < 2 ? ", just now" : `, ${age(heard)} ago`}</span>`],
     ["Copy of the other's jobs", mark(copyHere(p)), mark(copyAtPeer(p))],
-    ["Unreplicated", plural(p.under_replicated, "job") + (lag && ", " + lag), isDown ? "unknown" : (p.behind ? "up to " : "") + plural(p.behind, "job")],
+    ["Unreplicated", p.awaited ? "unknown" : unsent, isDown ? "unknown" : (p.behind ? "up to " : "") + plural(p.behind, "job")],
     ...(usesHashWorkers(s) ? [cores] : []),
     ["Clock", "–", isDown ? "–" : skew < 0.05 ? "in sync" : (skew < 10 ? skew.toFixed(1) + " s" : about(skew)) + (p.clock_skew_seconds > 0 ? " ahead" : " behind")],
   ];
@@ -157,14 +160,44 @@ const phases = {
 /** Sends a command to the scheduler. */
 const order = (what, id) => call("POST", "v1/fleet?do=" + what + (id ? "&instance=" + encodeURIComponent(id) : ""));
 
+/** For how many seconds "Stop all" drains new instances. A launch may be under way, and EC2 lists an instance late. */
+const stopWindow = 30;
+
+/** Drains the instances that the fleet lists, except those in drained, and adds them to it. It returns false if launches are resumed. */
+async function drainListed(drained) {
+  const f = await call("GET", "v1/fleet");
+  if (!f.pause_asked) return false;
+
+  const ids = f.instances.map((i) => i.id).filter((id) => !drained.has(id));
+  await Promise.all(ids.map((id) => order("drain", id).then(() => drained.add(id))));
+  return true;
+}
+
+/** Drains every instance that the fleet lists during stopWindow, and reports the outcome. */
+async function drainAll() {
+  const drained = new Set();
+  const end = Date.now() + stopWindow * 1000;
+  notify(`Keep this tab open for ${stopWindow} s, so that workers that are being launched are stopped too.`, "soft");
+  for (;;) {
+    const isLast = Date.now() >= end;
+    try {
+      if (!await drainListed(drained)) return notify("Launches are resumed, so no more workers are drained.", "soft");
+      if (isLast) return notify("All workers were drained, and launches are paused.");
+    } catch (e) { // the instance may just have ended
+      if (isLast) return notify(`Some workers may still run: ${e.message} Use Stop all again.`, "bad");
+    }
+    await new Promise((resolve) => setTimeout(resolve, 1000));
+  }
+}
+
 /** The confirmation dialog for each command. */
 function orders(f) {
   const has = (i) => `its ${plural(i.leases, "job")}`;
   return {
     pause: () => ({ title: "Pause launches?", text: "Nothing is launched until launches are resumed, even after a restart. Running workers continue until they are idle.", yes: "Pause launches", run: () => order("pause") }),
     resume: () => ({ title: "Resume launches?", text: `The fleet launches up to ${plural(f.max, "worker")} as needed.`, yes: "Resume launches", run: () => order("resume") }),
-    stop: () => ({ title: `Stop all ${count(f.instances.length)}?`, text: "The workers checkpoint and release their jobs, then terminate. Nothing is launched until launches are resumed, so the jobs stay queued.", yes: "Stop all",
-      run: () => order("pause").then(() => Promise.all(f.instances.map((i) => order("drain", i.id)))) }),
+    stop: () => ({ title: `Stop all ${count(f.instances.length)}?`, text: `The workers checkpoint and release their jobs, then terminate. So do any that appear in the next ${stopWindow} s. Nothing is launched until launches are resumed, so the jobs stay queued.`, yes: "Stop all",
+      run: () => order("pause").then(() => { drainAll(); }) }),
     drain: (i) => ({ title: `Drain ${i.id}?`, text: `The worker gets no new jobs. It checkpoints and releases ${has(i)}, then terminates.`, yes: "Drain", run: () => order("drain", i.id) }),
     end: (i) => ({ title: `Terminate ${i.id}?`, text: `The worker is terminated immediately. Other workers resume ${has(i)} from the last checkpoint.`, yes: "Terminate", run: () => order("terminate", i.id) }),
   };
@@ -198,12 +231,12 @@ export function Fleet({ s }) {
         <tbody>${f.instances.slice(0, 100).map((i) => {
           const phase = i.set_aside ? "set aside" : i.state;
           const [m, level] = phases[phase] ?? ["○", "soft"];
-          return html`<tr key=${i.id}><th scope="row"><code>${i.id}</code><br /><span class="soft">${i.type}${i.spot ? " Spot" : ""} ${i.zone} ${i.address} ${i.handlers}</span></th>
+          return html`<${WorkerRow} key=${i.id} name=${i.id}><th scope="row"><code>${i.id}</code><br /><span class="soft">${i.type}${i.spot ? " Spot" : ""} ${i.zone} ${i.address} ${i.handlers}</span></th>
             <td><span class=${level}><span aria-hidden="true">${m}</span> ${phase}</span>${i.error && html`<p class="sub clamp">${errorText(i.error)}</p>`}</td>
             <td class="num" data-word="jobs">${count(i.leases)}</td>
             ${pays && html`<td class="num" data-word="age">${i.launched_at ? age(seconds(s.now) - seconds(i.launched_at)) : "–"}</td>
             <td class="num" data-word="$/h">${i.price_per_hour == null ? "n/a" : money(i.price_per_hour)}</td>`}
-            ${operator ? html`<td class="acts">${button("Drain", () => asks.drain(i), i.id)} ${button("Terminate", () => asks.end(i), i.id)}</td>` : null}</tr>`;
+            ${operator ? html`<td class="acts">${button("Drain", () => asks.drain(i), i.id)} ${button("Terminate", () => asks.end(i), i.id)}</td>` : null}<//>`;
         })}</tbody>
       </table>
     <//>${n > 100 ? html`<p class="hint">Showing 100 of ${count(n)}.</p>` : null}`

@@ -9,7 +9,7 @@ import { Failures } from "./failures.js";
 import { MyJobs } from "./jobs.js";
 import { describeRetrying, hasNoWorker, KindList, useKinds } from "./kinds.js";
 import { describeWorkers, instanceCount, perHour, session } from "./machines.js";
-import { Card, Problem, text, Tile } from "./parts.js";
+import { Card, Problem, text, Tile, workerURL } from "./parts.js";
 import { Runs } from "./runs.js";
 import { Schedules } from "./schedules.js";
 import { Submit } from "./submit.js";
@@ -47,6 +47,22 @@ function summarize(s, retrying) {
   if (!isRoutine || !retrying && busyKinds.length < 2) return [forecastText(f), plain(f.reason)];
   const reason = f.state === "idle" ? plural(s.all_kinds.delayed ?? 0, "job") + " delayed." : `${forecastText(f)}. ${plain(f.reason)}`;
   return [describeOpenJobs(s, retrying), reason];
+}
+
+/**
+ * Is summarize for the user. A node's forecast is about the jobs of all clients, and a client's page shows only its own.
+ * isUnaffected is set if the client has none of those jobs. list is from useKinds.
+ */
+function summarizeForUser(s, list) {
+  const [summary, reason] = summarize(s, list?.retrying ?? 0);
+  const isAboutJobs = !["idle", "split"].includes(s.forecast.state) && !isPaused(s);
+  if (state.you.role !== "client" || !isAboutJobs) return { summary, reason };
+
+  const isShared = s.clients.with_open_jobs > 1;
+  const listsNone = list && !list.more && list.kinds.every((k) => k.totals.queued + k.totals.leased === 0);
+  const hasNone = s.clients.own_open_jobs === 0 || isShared && listsNone; // own_open_jobs counts schedules too
+  if (hasNone) return { summary: "You have no open jobs", reason: `All clients: ${summary}.`, isUnaffected: true };
+  return { summary: isShared ? "All clients: " + summary : summary, reason };
 }
 
 /** Announces the headline to screen readers, but only when its topic changes. */
@@ -87,9 +103,9 @@ function Forecast({ s, list }) {
   const names = abridgeList(unserved.map((k) => k.kind), 6);
   const schedules = (s?.failing_schedules ?? []).map((schedule) => schedule.name).filter(Boolean); // other clients' schedules have no name
   const failing = schedules.length > 0 && plural(schedules.length, "schedule") + " failing";
-  const [summary, reason] = s ? summarize(s, retrying) : ["Connecting"];
+  const { summary, reason, isUnaffected } = s ? summarizeForUser(s, list) : { summary: "Connecting" };
   const headline = [summary, failing].filter(Boolean).join("; ") + ".";
-  const own = styles[isPaused(s) ? "holding" : f?.state] ?? styles.measuring;
+  const own = isUnaffected ? styles.idle : styles[isPaused(s) ? "holding" : f?.state] ?? styles.measuring;
   const hasWarning = retrying > 0 || failing || unserved.length > 0 || s?.pauses?.length > 0;
   const [mark, level] = hasWarning && own[1] !== "bad" ? styles.holding : own;
   return html`<section class=${"card forecast split live " + level} id="forecast" data-state=${f?.state ?? "none"} aria-labelledby="forecast-text">
@@ -100,7 +116,7 @@ function Forecast({ s, list }) {
     <${Retrying} kinds=${kinds} total=${retrying} />
     ${failing && html`<${Warning}><a href="#/kinds">${failing}</a>: ${text(abridgeList(schedules, 3))}.<//>`}
     <${Announcement} headline=${s ? headline : ""} topic=${f?.state + level} /></div>
-    <div class="group"><${WorkerHelp} s=${s} unserved=${unserved} /><${Pause} /></div>
+    <div class="group">${!isUnaffected && html`<${WorkerHelp} s=${s} unserved=${unserved} />`}<${Pause} /></div>
   </section>`;
 }
 
@@ -113,7 +129,9 @@ export function PolledForecast({ s }) {
 /** Lists the problems that need an operator's attention. */
 export function Trouble({ s }) {
   if (!s?.problems?.length) return null;
-  return html`<section class="card bad" id="trouble" aria-label="Problems">${s.problems.map((p) => html`<p><span aria-hidden="true">■</span> ${plain(p.text)} ${plain(p.advice)}</p>`)}</section>`;
+  const workersOf = (p) => p.code === "set_aside" && s.all_kinds.set_aside_names || [];
+  const link = (name) => html` <a href=${workerURL(name)}>See ${text(name)}</a>`;
+  return html`<section class="card bad" id="trouble" aria-label="Problems">${s.problems.map((p) => html`<p><span aria-hidden="true">■</span> ${plain(p.text)} ${plain(p.advice)}${workersOf(p).map(link)}</p>`)}</section>`;
 }
 
 /** How long ended jobs are kept: a range, if they may be deleted early. */

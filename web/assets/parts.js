@@ -1,6 +1,6 @@
 // Small things that every panel uses.
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./lib/preact-htm.js";
-import { plain, shortID, uncolour, unseen } from "./format.js";
+import { plain, shortID, uncolour, unescapeJSON, unseen } from "./format.js";
 import { isPrivate, state } from "./store.js";
 
 /** Renders user text with invisible characters escaped and its direction isolated. */
@@ -48,7 +48,18 @@ export function State({ state, delayed }) {
 export const jobTitle = (j) => j.name || shortID(j.id);
 
 /** The start of an unnamed job's input. */
-export const InputPreview = ({ j }) => j.preview && html`<code class="preview">${text(j.preview)}</code>`;
+export const InputPreview = ({ j }) => j.preview && html`<code class="preview">${text(unescapeJSON(j.preview))}</code>`;
+
+/** Returns the URL of a worker's row on the Machines page. */
+export const workerURL = (name) => "#/machines/" + encodeURIComponent(name);
+
+/** A worker's row in a table. If the URL names that worker, the row is marked and scrolled into view. */
+export function WorkerRow({ name, children }) {
+  const row = useRef(null);
+  const isLinked = location.hash === workerURL(name);
+  useEffect(() => { if (isLinked) row.current.scrollIntoView({ block: "center" }); }, [isLinked]);
+  return html`<tr ref=${row} class=${isLinked ? "on" : null}>${children}</tr>`;
+}
 
 /** Renders the calling component again at an interval in seconds, for text that depends on the time. */
 export function useTicks(interval) {

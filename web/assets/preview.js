@@ -1,7 +1,7 @@
 // @ts-check
 // Shows the input or output of a job. Its bytes are never interpreted as markup.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
-import { bytes, plain, when } from "./format.js";
+import { bytes, plain, unescapeJSON, when } from "./format.js";
 import { request } from "./store.js";
 import { sanitize } from "./logs.js";
 import { Card, Copy, Problem } from "./parts.js";
@@ -30,7 +30,8 @@ function isJSON(source) {
 function formatJSON(source) {
   let depth = 0;
   const newline = () => "\n" + "  ".repeat(Math.min(depth, maxIndent));
-  const tokens = source.match(jsonToken) ?? [];
+  /** @type {string[]} */
+  const tokens = unescapeJSON(source).match(jsonToken) ?? [];
   return tokens.map((token, i) => {
     switch (token) {
       case "{":

@@ -9,6 +9,7 @@ import { Card, errorText, Scroll, State, text } from "./parts.js";
 
 /**
  * @typedef {{slot: string, job: string, outcome: string, at: string, error?: string}} Slot
+ * @typedef {{id: string, name?: string, owner?: string, state: string, created_at: string, finished_at?: string, error?: string}} Job
  * @typedef {{name: string, owner?: string, cron: string, zone: string, kind: string, overlap?: boolean, next: string[], error?: string, last?: Slot, last_ended?: Slot}} Schedule
  */
 
@@ -53,15 +54,31 @@ function inZone(at, timeZone) {
   }
 }
 
+/** The start of the name of a job that "Run now" has submitted. */
+const manualPrefix = "schedule run ";
+
+/**
+ * Returns the outcome of a schedule's newest job from "Run now", unless it had ended before the last slot's job.
+ * @param {Schedule} s
+ * @param {Job[]} jobs newest first
+ * @returns {Slot | undefined}
+ */
+function lastManualRun(s, jobs) {
+  const j = jobs.find((other) => other.name === manualPrefix + s.name && other.owner === s.owner);
+  const isOld = j?.finished_at && s.last && Date.parse(j.finished_at) < Date.parse(s.last.at);
+  if (!j || isOld) return undefined;
+  return { slot: "", job: j.id, outcome: j.state, at: j.finished_at ?? j.created_at, error: j.error };
+}
+
 /** @param {{slot: Slot, zone: string, prefix?: string}} props */
 function Outcome({ slot, zone, prefix }) {
   return html`<p>${prefix && html`<span class="sub">${prefix} </span>`}<${State} state=${slot.outcome} />
-      <a class="nowrap" href=${"#/job/" + slot.job} title=${"Slot " + slot.slot}>${inZone(slot.at, zone)}</a></p>
+      <a class="nowrap" href=${"#/job/" + slot.job} title=${slot.slot && "Slot " + slot.slot}>${inZone(slot.at, zone)}</a></p>
     ${slot.error && html`<p class="sub clamp">${errorText(slot.error)}</p>`}`;
 }
 
-/** @param {{s: Schedule}} props */
-function Row({ s }) {
+/** @param {{s: Schedule, manual?: Slot}} props */
+function Row({ s, manual }) {
   const [next] = s.next;
   const owner = state.you.role === "operator" && s.owner;
   return html`<tr>
@@ -70,6 +87,7 @@ function Row({ s }) {
     <td><code>${text(s.cron)}</code> <span class="sub">${text(s.zone)}</span></td>
     <td class="last">${s.last ? html`<${Outcome} slot=${s.last} zone=${s.zone} />` : html`<span class="soft">no job yet</span>`}
       ${s.last_ended && html`<${Outcome} slot=${s.last_ended} zone=${s.zone} prefix="previous" />`}
+      ${manual && html`<${Outcome} slot=${manual} zone=${s.zone} prefix="run now" />`}
       ${s.error && html`<p class="warn">▲ ${text(s.error)}</p>`}</td>
     <td data-word=${next && "next"}>${next && `${inZone(next, s.zone)}, ${fromNow(next)}`}</td>
     <td class="acts"><button class="small" aria-label=${"Run now: " + s.name} onClick=${() => confirmRun(s)}>Run now…</button></td>
@@ -85,13 +103,14 @@ export function Schedules({ kind }) {
   /** @type {Schedule[]} */
   const all = list?.schedules ?? [];
   const shown = all.filter((s) => !kind || s.kind === kind);
+  const [manual] = useData(shown.length > 0 && "v1/jobs" + query({ q: manualPrefix, kind, order: "newest", limit: 100 }), 10);
   const failing = shown.filter(isFailing);
   const sorted = [...failing, ...shown.filter((s) => !isFailing(s))];
   const aside = failing.length > 0 && html`<span class="bad">■ ${failing.length} failing</span>`;
   return shown.length > 0 && html`<${Card} id="schedules" title="Schedules" aside=${aside}><${Scroll} label="Table of schedules" tall>
     <table class="wrap schedules live"><caption class="hidden">Schedules</caption>
       <thead><tr>${["Name", "Kind", "Cron", "Last", "Next"].map((name) => html`<th scope="col">${name}</th>`)}<td></td></tr></thead>
-      <tbody>${sorted.map((s) => html`<${Row} key=${s.owner + " " + s.name} s=${s} />`)}</tbody>
+      <tbody>${sorted.map((s) => html`<${Row} key=${s.owner + " " + s.name} s=${s} manual=${lastManualRun(s, manual?.jobs ?? [])} />`)}</tbody>
     </table>
   <//><//>`;
 }

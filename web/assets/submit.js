@@ -9,8 +9,8 @@ import { base, Card, Choice, commandLine, curl, Line, nodeFlag, quote } from "./
 /** A whole number as the API takes it, NaN if it is none. A separator must precede three digits, since 1,5 is not 15. */
 export function iterations(text) {
   const isWhole = /^(\d+|\d{1,3}([_, ]\d{3})+)$/.test(text.trim());
-  const n = isWhole ? Number(text.replaceAll(/\D/g, "")) : NaN;
-  return n >= 1 && n <= 2 ** 53 ? n : NaN;
+  const n = isWhole ? BigInt(text.replaceAll(/\D/g, "")) : 0n; // Number would round 2^53 + 1 down
+  return n >= 1n && n <= 2n ** 53n ? Number(n) : NaN;
 }
 
 /** What so many iterations take, in words. */
@@ -83,6 +83,11 @@ function shell(how, files, words, n) {
   return `workmanager enqueue ${commandLine([...names, ...flags])} --wait${nodeFlag()}`;
 }
 
+/** A small file is accepted before the second click of a double click, which would then ask for a file. */
+function ignoreSecondClick(e) {
+  if (e.detail > 1) e.preventDefault();
+}
+
 /** offered is a kind that has a worker. Without one, the form defaults to a hash job if the node can compute it.
  * A folded form opens on a click, or when it gets files. */
 export function Submit({ s, offered, isFolded }) {
@@ -149,10 +154,11 @@ export function Submit({ s, offered, isFolded }) {
         setError(plain(file.name + ": " + err.message));
         upload.files = files.slice(i);
         unfinished.current = upload;
-        setFiles((now) => now === files ? upload.files : now);
         break;
       }
     }
+    const unsent = unfinished.current?.files ?? [];
+    setFiles((now) => now === files ? unsent : now);
     refresh();
     setPart(-1);
   };
@@ -185,7 +191,7 @@ export function Submit({ s, offered, isFolded }) {
         <div class="row">
           ${chain ? html`<input type="text" id="iterations" inputmode="numeric" autocomplete="off" value=${text} aria-describedby="estimate" onInput=${(e) => setText(e.target.value)} />`
           : html`<input type="text" id="command" placeholder=${offered ?? "gzip"} autocapitalize="off" spellcheck=${false} value=${command} aria-describedby="estimate" onInput=${(e) => setCommand(e.target.value)} />`}
-          <button type="submit" class="primary" id="enqueue" disabled=${part >= 0}>${chain ? "Enqueue" : "Run"}</button>
+          <button type="submit" class="primary" id="enqueue" disabled=${part >= 0} onClick=${ignoreSecondClick}>${chain ? "Enqueue" : "Run"}</button>
         </div>
         <p class="hint" id="estimate">${chain ? estimate(s, n) : `Each file is the input of one job. Enter a kind that a worker offers${state.you.tokens ? ", and any arguments" : ""}.`}</p>
       </div>
@@ -198,5 +204,5 @@ export function Submit({ s, offered, isFolded }) {
       <${Line} text=${shell(how, files, !chain && (words ?? ["KIND"]), n)} what="the equivalent command" />
     </div>`;
   if (!isFolded) return html`<${Card} id="submit" title="Submit jobs" aside=${type}>${form}<//>`;
-  return html`<details class="card" id="submit" open=${files.length > 0}><summary>Submit jobs</summary><div class="head say">${type}</div>${form}</details>`;
+  return html`<details class="card" id="submit" open=${files.length > 0 || Boolean(sent)}><summary>Submit jobs</summary><div class="head say">${type}</div>${form}</details>`;
 }

@@ -112,7 +112,7 @@ export function Task({ job, why }) {
   useEffect(() => { if (details) refresh(); }, [job.state, job.attempts, job.finished_at, job.purged, !details]);
   const isCurrent = details?.state === job.state && details.finished_at === job.finished_at;
   const j = isCurrent ? { ...details, delayed: undefined, run_at: undefined, ...job } : job;
-  const failed = j.state === "failed" && !j.purged, target = { ids: [j.id], state: ended(j) ? j.state : undefined };
+  const failed = j.state === "failed" && !j.purged, target = { ids: [j.id], states: ended(j) ? [j.state] : undefined };
   const isUnstarted = !j.tries && (j.delayed || j.state === "cancelled" && !j.attempts);
   const lastError = !ended(j) && j.tries?.at(-1).error;
   return html`<section class=${"card live" + (failed ? " forecast bad" : "")} id="job" aria-label="The job">

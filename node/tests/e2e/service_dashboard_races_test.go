@@ -153,6 +153,7 @@ func TestDashboard_actsOnWhatItShows(t *testing.T) {
 		m.tap("Retry 2 jobs", 1)
 		m.says("#notice", "2 jobs queued again.")
 		m.awaitTotals("kind=bill", api.Totals{Queued: 2, Failed: 11})
+		m.holds(30*time.Second, `!document.querySelector("#main").innerText.includes("tax_rate")`) // the next row moves up then
 	})
 
 	m.part(t, "a late dry run asks nothing on another list", func(*testing.T) {
@@ -235,6 +236,7 @@ func TestDashboard_actsOnWhatItShows(t *testing.T) {
 		m.says("#submit-sent", "3 jobs")
 		m.awaitTotals("kind=upload", api.Totals{Queued: 3})
 
+		m.do(chromedp.SetUploadFiles("#file", []string{inputFile(t, "d", "4")}))
 		m.fill("#command", "sha512")
 		m.tap("Run", 1)
 		m.says("#submit-error", "sha512 stands for hash jobs")
@@ -256,15 +258,7 @@ func TestDashboard_actsOnWhatItShows(t *testing.T) {
 
 	m.part(t, "a schedule's run whose response is lost makes one job", func(*testing.T) {
 		m.call("mara", "PUT", "v1/schedules/annual", `{"cron":"30 2 1 1 *","kind":"archive"}`, "Content-Type", "application/json")
-		m.script(`{
-			const working = fetch;
-			window.fetch = async (url, options) => {
-				const response = await working(url, options);
-				if (options?.method !== "POST") return response;
-				window.fetch = working;
-				throw new TypeError("the response is lost");
-			};
-		}`)
+		m.script(loseNextResponse)
 		m.open("#/kind/archive")
 		m.tap("Run now…", 1)
 		m.tap("Run now", 1)

@@ -77,6 +77,7 @@ func TestDashboard_pages(t *testing.T) {
 	})
 
 	run("what is refused is said, with the value and the limit", func(t *testing.T) {
+		b.do(chromedp.SetUploadFiles("#file", []string{inputFile(t, "next.txt", "next")}))
 		b.fill("#iterations", "0")
 		b.do(chromedp.Click("#enqueue"))
 		b.until(10*time.Second, "#submit-error", `"0"`, "2^53")
@@ -84,9 +85,9 @@ func TestDashboard_pages(t *testing.T) {
 	})
 
 	more("the line for a shell is the same request", func(t *testing.T) {
-		b.until(10*time.Second, ".same", "workmanager enqueue pasted.txt -n 1000000 --wait --node "+p.a.URL(""))
+		b.until(10*time.Second, ".same", "workmanager enqueue next.txt -n 1000000 --wait --node "+p.a.URL(""))
 		b.do(chromedp.Evaluate[chromedp.Void](`[...document.querySelectorAll(".same button")].find((x) => x.textContent === "curl").click()`))
-		b.until(10*time.Second, ".same", "curl -T pasted.txt '"+p.a.URL("/enqueue?iterations=1000000")+"'")
+		b.until(10*time.Second, ".same", "curl -T next.txt '"+p.a.URL("/enqueue?iterations=1000000")+"'")
 	})
 
 	// Work that lasts: each job takes hours, and one waits behind many.
