@@ -8,7 +8,7 @@ import { Buffer } from "node:buffer";
 import { setTimeout as timer } from "node:timers/promises";
 
 import { runDetached } from "./batching.mjs";
-import { isDue, jobPath, now } from "./encoding.mjs";
+import { isDue, jobPath, now, sleep } from "./encoding.mjs";
 import { JobFailed, jobLabel, timeoutError, Unavailable, WorkmanagerError } from "./errors.mjs";
 import { withOwnSignal } from "./signals.mjs";
 import { RESPONSE_TIMEOUT } from "./transport.mjs";
@@ -20,7 +20,7 @@ export const POLL = 5; // the long poll for a job's end or the feed
 const SHARED_POLL = 0.5; // instead, while other waits are queued
 const SLOW_WAIT = 30; // a wait warns if no worker has taken a due job by then
 const MAX_QUEUE_TIMER = 86400; // setTimeout overflows after 24 days
-const SWEEP_PAUSE = 0.1; // before each sweep
+const SWEEP_PAUSE = 0.1; // before each sweep, unless the last has ended many waits
 const SWEEP_FAILURE_PAUSE = 1;
 const SWEEP_REFUSAL_PAUSE = 60; // at a node that has no sweeps; it may be upgraded
 
@@ -148,6 +148,8 @@ class Places {
 
 /** Ends the queued waits whose jobs have ended. */
 class Sweeper {
+  /** Whether the last sweep has failed or was refused. */
+  hasFailed = false;
   #transport;
   #queue;
   #isRunning = false;
@@ -183,8 +185,11 @@ class Sweeper {
       round = round.filter((call) => this.#queue.has(call));
       if (round.length === 0) round = [...this.#queue].reverse();
       try {
-        await this.#sweep(round.splice(-MAX_SWEEP_JOBS));
+        const ended = await this.#sweep(round.splice(-MAX_SWEEP_JOBS));
+        if (ended >= MAX_SWEEP_JOBS / 2) pause = 0;
+        this.hasFailed = false;
       } catch (error) {
+        this.hasFailed = true;
         const isRefused = error instanceof WorkmanagerError && !(error instanceof Unavailable) && error.status < 500;
         if (isRefused) this.#refusal = { node, until: now() + SWEEP_REFUSAL_PAUSE };
         else pause = SWEEP_FAILURE_PAUSE;
@@ -193,10 +198,13 @@ class Sweeper {
     this.#isRunning = false;
   }
 
-  /** @param {QueuedCall[]} calls */
+  /**
+   * Returns how many jobs have ended.
+   * @param {QueuedCall[]} calls
+   */
   async #sweep(calls) {
     const ids = calls.map((call) => call.wait?.id ?? "").filter((id) => CANONICAL_ID.test(id));
-    if (ids.length === 0) return;
+    if (ids.length === 0) return 0;
 
     const wantsOutputs = calls.some((call) => call.wait?.wantsOutput);
     const body = JSON.stringify({ ids, max_output_bytes: wantsOutputs ? MAX_SWEEP_OUTPUT : 0 });
@@ -204,7 +212,7 @@ class Sweeper {
     const node = this.#transport.preferred;
     /** @type {{jobs: {job: Job, output?: string}[]}} */
     const page = await this.#transport.json("POST", "/v1/runs/ended", { body, headers, retryFor: 0 });
-    if (node !== this.#transport.preferred) return; // the response may be stale
+    if (node !== this.#transport.preferred) return 0; // the response may be stale
 
     const byID = new Map(page.jobs.map((ended) => [ended.job.id, { ...ended, isTaken: false }]));
     for (const { wait, leave } of calls.reverse()) {
@@ -216,6 +224,7 @@ class Sweeper {
       const output = wait.wantsOutput && ended.output ? Buffer.from(ended.output, "base64") : undefined;
       leave({ swept: { job, output } });
     }
+    return byID.size;
   }
 }
 
@@ -312,19 +321,22 @@ export class JobReader {
   async #poll(wait, maxRetryFor) {
     const start = now();
     const left = Math.max(wait.deadline - start, 0);
-    let seconds = Math.min(left, this.#polls.queue.size > 0 ? SHARED_POLL : POLL);
-    let retryFor = Math.min(left, maxRetryFor);
+    const queued = this.#polls.queue.size;
+    const seconds = Math.min(left, queued > 0 ? SHARED_POLL : POLL);
+    const retryFor = Math.min(left, maxRetryFor);
+
+    // Polls of ended jobs return at once, and would otherwise empty the queue at several times the cost of sweeps.
+    if (queued > MAX_PLACES && !this.#sweeper.hasFailed) await sleep(Math.min(seconds, SWEEP_PAUSE));
 
     if (wait.wantsOutput && !wait.hasPolled) {
       wait.hasPolled = true;
       const output = await this.#tryOutput(wait, Math.floor(seconds), retryFor);
       if (output) return { output };
-
-      const spent = now() - start;
-      seconds = Math.max(seconds - spent, 0);
-      retryFor -= spent;
     }
-    return { job: await this.#transport.json("GET", wait.path, { wait: seconds, retryFor, signal: wait.signal }) };
+
+    const spent = now() - start;
+    const options = { wait: Math.max(seconds - spent, 0), retryFor: retryFor - spent, signal: wait.signal };
+    return { job: await this.#transport.json("GET", wait.path, options) };
   }
 
   /**

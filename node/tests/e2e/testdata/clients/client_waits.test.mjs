@@ -45,6 +45,7 @@ async function blockedClient(t, count) {
 }
 
 test("32 waits each have a long poll, and need no sweep", limit, async (t) => {
+  t.mock.method(performance, "now", () => 0);
   const { queue, requests } = await blockedClient(t, PLACES);
   await until(() => requests.length >= PLACES);
   await queue.get(await queue.submit("other"));
