@@ -163,7 +163,10 @@ const order = (what, id) => call("POST", "v1/fleet?do=" + what + (id ? "&instanc
 /** For how many seconds "Stop all" drains new instances. A launch may be under way, and EC2 lists an instance late. */
 const stopWindow = 30;
 
-/** Drains the instances that the fleet lists, except those in drained, and adds them to it. It returns false if launches are resumed. */
+/** How many reads without the pause mean that launches are resumed. Behind a load balancer, the first may reach the peer before the pause does. */
+const resumedReads = 4;
+
+/** Drains the instances that the fleet lists, except those in drained, and adds them to it. It returns false if launches are not paused. */
 async function drainListed(drained) {
   const f = await call("GET", "v1/fleet");
   if (!f.pause_asked) return false;
@@ -178,11 +181,14 @@ async function drainAll() {
   const drained = new Set();
   const end = Date.now() + stopWindow * 1000;
   notify(`Keep this tab open for ${stopWindow} s, so that workers that are being launched are stopped too.`, "soft");
-  for (;;) {
+  for (let unpaused = 0; ;) {
     const isLast = Date.now() >= end;
     try {
-      if (!await drainListed(drained)) return notify("Launches are resumed, so no more workers are drained.", "soft");
-      if (isLast) return notify("All workers were drained, and launches are paused.");
+      const isPaused = await drainListed(drained);
+      if (isPaused && isLast) return notify("All workers were drained, and launches are paused.");
+
+      if (!isPaused) unpaused++;
+      if (unpaused === resumedReads) return notify("Launches are resumed, so no more workers are drained.", "soft");
     } catch (e) { // the instance may just have ended
       if (isLast) return notify(`Some workers may still run: ${e.message} Use Stop all again.`, "bad");
     }

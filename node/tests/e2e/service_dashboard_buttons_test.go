@@ -280,6 +280,17 @@ func TestDashboard_pairWithoutItsPeer(t *testing.T) {
 	})
 }
 
+// missPauseOnce answers the next read of the fleet as the peer would behind a load balancer, before it learns of a pause.
+const missPauseOnce = `{
+	const working = window.fetch;
+	window.fetch = async (url, options) => {
+		const response = await working(url, options);
+		if (url !== "v1/fleet") return response;
+		window.fetch = working;
+		return Response.json({ ...await response.json(), pause_asked: false });
+	};
+}`
+
 func TestDashboard_stopAllDrainsLateInstances(t *testing.T) {
 	tier.Long(t)
 	fake := ec2test.New(ec2test.Options{Zones: map[string]string{"subnet-a": "zone-1", "subnet-b": "zone-2"}, Shutdown: time.Second})
@@ -321,6 +332,7 @@ func TestDashboard_stopAllDrainsLateInstances(t *testing.T) {
 		m.enqueue("mara", fmt.Sprint("iterations=", endless), fmt.Sprint(i))
 	}
 	m.until(fleetTimeout, "#fleet", "2 booting")
+	m.script(missPauseOnce)
 	m.tap("Stop all", 1)
 	awaitDrained(2)
 
