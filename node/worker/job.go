@@ -86,6 +86,9 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 			result = &exec.Result{Start: start, Exit: exec.Exit{Duration: elapsed}}
 		}
 		result.Usage.Host, result.Usage.Slot = exec.Hostname(), t.number
+		if client.IsSnoozeAll(err) { // the prefetched jobs would be refused too
+			w.scheduler.evictPrefetched()
+		}
 		w.scheduler.free(t, elapsed, err == nil && result.Output.Size() <= maxBatchedOutput)
 		return result, err
 	}, onNoRoom)

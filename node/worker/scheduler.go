@@ -58,7 +58,7 @@ type scheduler struct {
 	withheld map[*exec.Crash]int // the cores that stay unused because of each crash
 
 	evicted    int // jobs that evict has removed from the queue, and that have not been reported
-	generation int // increases when a job has waited too long for a slot
+	generation int // increases when the prefetched jobs are evicted
 
 	requests, requested int  // lease requests in flight, and the total of jobs that they ask for
 	hasBacklog          bool // the last request got all the jobs that it asked for
@@ -235,6 +235,14 @@ func (s *scheduler) evict(from int) {
 		}
 	}
 	s.queue = slices.DeleteFunc(s.queue, func(t *reservation) bool { return t.isEvicted })
+}
+
+// evictPrefetched evicts all prefetched jobs, including any from a request in flight.
+func (s *scheduler) evictPrefetched() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.evict(0)
+	s.generation++
 }
 
 // dispatch gives slots to the first jobs of the queue, and wakes beginRequest. s.mu is held.

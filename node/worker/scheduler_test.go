@@ -191,3 +191,18 @@ func TestScheduler_closesIdleSlots(t *testing.T) {
 		}
 	})
 }
+
+func TestScheduler_evictsPrefetchedJobsAndThoseInFlight(t *testing.T) {
+	s := newTestScheduler(t, client.Needs{Cores: 1})
+	s.warmUp(time.Millisecond)
+	queued := s.lease(client.Needs{}, client.Needs{})
+	s.hasBacklog = true
+	inFlight, _ := s.beginRequest(t.Context())
+
+	s.evictPrefetched()
+	s.free(queued[0], time.Millisecond, false)
+	late := s.endRequest(inFlight, []*client.Taken{{}})
+	if !queued[1].isEvicted || !late[0].isEvicted {
+		t.Errorf("evicted: the waiting job %t, the late one %t", queued[1].isEvicted, late[0].isEvicted)
+	}
+}

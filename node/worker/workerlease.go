@@ -89,7 +89,12 @@ func (l *workerLease) Fail(ctx context.Context, r *exec.Result, reason error) er
 		f.Stderr = appendWarning(f.Stderr, r)
 		report.Stderr = f.Stderr
 	}
-	return l.report(ctx, report, func() error { return l.lease.Fail(ctx, reason) })
+
+	send := func() error { return l.lease.Fail(ctx, reason) }
+	if client.IsSnoozeAll(reason) { // a batch has no scope
+		return workloop.Send(ctx, l.renew, send)
+	}
+	return l.report(ctx, report, send)
 }
 
 // report sends r in a batch. If that fails, sendAlone tries again by a route that fails over to the

@@ -91,7 +91,7 @@ func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error 
 	return l.l.complete(ctx, output)
 }
 
-// Fail reports a failed attempt. See Failed, Permanent, RetryAfter and Snooze.
+// Fail reports a failed attempt. See Failed, Permanent, RetryAfter, Snooze and SnoozeAll.
 func (l *Lease) Fail(ctx context.Context, why error) error {
 	l.EndText(ctx, true)
 	return l.l.fail(ctx, why)
@@ -263,7 +263,11 @@ func (l *lease) fail(ctx context.Context, cause error) error {
 	} else if errors.Is(cause, ErrFinal) {
 		r.query.Set("final", "true")
 	}
+	if IsSnoozeAll(cause) {
+		r.query.Set("scope", api.ScopeKind)
+	}
 	setNonEmpty(r.query, map[string]string{"retry_after": retryAfterOf(cause)})
+
 	if stderr := stderrOf(cause); len(stderr) > 0 {
 		r.data = Bytes(stderr)
 		if err := l.report(ctx, r); !isTooLarge(err) {

@@ -18,20 +18,18 @@ func (c *Client) Limit(ctx context.Context, kind string) (api.KindLimit, error) 
 	return limit, err
 }
 
-// SetLimit replaces a kind's Concurrency, Rate and Fair, and returns the limit in effect. A default that is nil or zero
-// keeps its value, and a negative one is removed. SetLimit requires operator rights and is idempotent.
+// SetLimit replaces a kind's Concurrency, Rate and Fair, and returns the limit in effect. PerLabel or a default that
+// is nil or zero keeps its value, and a negative one is removed. SetLimit requires operator rights and is idempotent.
 //
-// While the kind has a limit, the node refuses a call that gives only defaults. To keep the limit, change what Limit
-// returns. To remove it in the same call, give a negative Concurrency.
+// While the kind has one of the first three, the node refuses a call that gives only PerLabel or defaults. To keep
+// those three, change what Limit returns. To remove them in the same call, give a negative Concurrency.
 func (c *Client) SetLimit(ctx context.Context, kind string, limit api.KindLimit) (api.KindLimit, error) {
-	path := kindPath(kind, "limit")
-	if limit == (api.KindLimit{}) {
-		return fetchNewRouteJSON[api.KindLimit](ctx, c, request{method: http.MethodDelete, path: path})
-	}
-
 	body := limitJSON{KindLimit: limit}
 	if n := limit.Concurrency; n != 0 {
 		body.Concurrency = new(max(n, 0))
+	}
+	if n := limit.PerLabel; n != 0 {
+		body.PerLabel = nullIf(n < 0, n)
 	}
 	if n := limit.DefaultRetries; n != nil {
 		body.DefaultRetries = nullIf(*n < 0, *n)
@@ -42,13 +40,14 @@ func (c *Client) SetLimit(ctx context.Context, kind string, limit api.KindLimit)
 	if d := limit.DefaultTimeout; d != 0 {
 		body.DefaultTimeout = nullIf(d < 0, d)
 	}
-	return fetchNewRouteJSON[api.KindLimit](ctx, c, jsonRequest(http.MethodPut, path, body))
+	return fetchNewRouteJSON[api.KindLimit](ctx, c, jsonRequest(http.MethodPut, kindPath(kind, "limit"), body))
 }
 
 // limitJSON is the body of a PUT. Its own fields hide the embedded fields of the same name.
 type limitJSON struct {
 	api.KindLimit
 	Concurrency       *int `json:"concurrency,omitempty"`
+	PerLabel          *any `json:"per_label,omitempty"`
 	DefaultRetries    *any `json:"default_retries,omitempty"`
 	DefaultMaxBackoff *any `json:"default_max_backoff,omitempty"`
 	DefaultTimeout    *any `json:"default_timeout,omitempty"`

@@ -124,7 +124,7 @@ type OwnReport struct {
 	// to its destination. The node keeps no copy. A shared node accepts this only for an output above its size limit.
 	Delivered *jobs.Content
 	Stderr    []byte
-	Err       error // why the attempt failed; see Failed and ErrFinal
+	Err       error // why the attempt failed; see Failed and ErrFinal. Only Lease.Fail sends the scope of SnoozeAll.
 	// IsReleased returns the job to the queue, as Lease.HandBack does.
 	IsReleased bool
 }

@@ -5,12 +5,20 @@ import (
 	"time"
 
 	"workmanager/jobs"
+	"workmanager/web/api"
 )
 
 // Snooze returns an error that, returned by a [Handler], runs the job again after d without using
 // a retry. d is limited to jobs.MaxRetryDelay, and a negative d means now.
 func Snooze(d time.Duration) error {
 	return &delayError{delay: clampDelay(d)}
+}
+
+// SnoozeAll is like [Snooze], but also asks that the client's other jobs of the kind wait until this one is due.
+// Use it for a quota or an outage of a service that all of them call. A node stops the kind once ten different jobs
+// have asked since one last completed there.
+func SnoozeAll(d time.Duration) error {
+	return &delayError{delay: clampDelay(d), scope: api.ScopeKind}
 }
 
 // RetryAfter returns an error that fails the attempt with err and delays the retry by d instead of
@@ -31,22 +39,32 @@ func Permanent(err error) error {
 	return Final(err)
 }
 
-// IsSnooze reports whether err is or wraps a result of Snooze.
+// IsSnooze reports whether err is or wraps a result of Snooze or SnoozeAll.
 func IsSnooze(err error) bool {
 	e, ok := errors.AsType[*delayError](err)
 	return ok && e.err == nil
 }
 
+// IsSnoozeAll reports whether err is or wraps a result of SnoozeAll.
+func IsSnoozeAll(err error) bool {
+	e, ok := errors.AsType[*delayError](err)
+	return ok && e.scope == api.ScopeKind
+}
+
 type delayError struct {
 	err   error // nil for a snooze
 	delay time.Duration
+	scope string // of a snooze: "" or api.ScopeKind
 }
 
 func (e *delayError) Error() string {
-	if e.err == nil {
-		return "snoozed for " + e.delay.String()
+	switch {
+	case e.err != nil:
+		return e.err.Error()
+	case e.scope != "":
+		return "snoozed for " + e.delay.String() + " with scope " + e.scope
 	}
-	return e.err.Error()
+	return "snoozed for " + e.delay.String()
 }
 
 func (e *delayError) Unwrap() error { return e.err }

@@ -32,7 +32,7 @@ const (
 )
 
 // Handler executes a job and returns its output, which may be nil. An error fails the attempt; see
-// also [Snooze], [RetryAfter] and [Permanent]. A job may be executed more than once.
+// also [Snooze], [SnoozeAll], [RetryAfter] and [Permanent]. A job may be executed more than once.
 // [JSONHandler] makes a Handler from a function with typed arguments.
 //
 // The first ten jobs that a handler submits with ctx are follow-ups, which a node accepts a little beyond its limits.
@@ -303,7 +303,13 @@ func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler)
 		return p.report(leased, OwnReport{Lease: t.Lease, Output: output.mem.Bytes(), Type: "application/octet-stream", Stderr: output.stderr}, deliver)
 	}
 
-	p.slots.free(elapsed)
+	if IsSnoozeAll(result.err) {
+		// Until the node has the report, any job that starts would be refused too.
+		p.slots.releasePrefetched()
+		defer p.slots.free(longJob)
+	} else {
+		p.slots.free(elapsed)
+	}
 	return p.reportFailure(running, leased, t, result.err)
 }
 
@@ -327,12 +333,18 @@ func (p *pool) reportFailure(running, leased context.Context, t *Taken, err erro
 		return p.release(running, leased, t)
 	}
 	logFailure(leased, p.options.Log, &t.Leased, err)
+
+	fail := func() error { return t.Lease.Fail(running, err) }
+	sendAlone := func() error { return SendReport(leased, fail) }
+	if IsSnoozeAll(err) { // a batch has no scope
+		return workloop.Send(leased, t.Lease.Renew, sendAlone)
+	}
+
 	r := OwnReport{Lease: t.Lease, Err: err}
 	if f, ok := errors.AsType[*Failed](err); ok {
 		r.Stderr = f.Stderr
 	}
-	fail := func() error { return t.Lease.Fail(running, err) }
-	return p.report(leased, r, func() error { return SendReport(leased, fail) })
+	return p.report(leased, r, sendAlone)
 }
 
 func (p *pool) release(running, leased context.Context, t *Taken) error {

@@ -223,7 +223,7 @@ func (p *handlerProcess) sendFailure(seq int64, err error) {
 	}
 	delayed, hasDelay := errors.AsType[*delayError](err)
 	if IsSnooze(err) {
-		p.send(handlerwire.Frame{Type: handlerwire.Snooze, Seq: seq, Delay: delayed.delay.Seconds()}, nil)
+		p.send(handlerwire.Frame{Type: handlerwire.Snooze, Seq: seq, Delay: delayed.delay.Seconds(), Scope: delayed.scope}, nil)
 		return
 	}
 	stderr := stderrOf(err)

@@ -16,6 +16,8 @@ const (
 	maxPrefetch = 2 * api.MaxBatchJobs
 	// maxSlotWait is how long a prefetched job may wait for a slot.
 	maxSlotWait = 4 * prefetchTime
+	// longJob is a duration that makes free stop the prefetching.
+	longJob = 2 * prefetchTime
 )
 
 // poolSlots decides how many jobs a pool leases, and limits how many run. For each leased job, call the
@@ -33,7 +35,7 @@ type poolSlots struct {
 	unfinished   int           // jobs that run or wait for a slot
 	unreported   int           // jobs not yet reported, including the unfinished ones
 	unstarted    int           // jobs that wait for a slot, or whose release is not yet reported
-	isReleasing  bool          // a job was released since the last request began
+	isReleasing  bool          // the waiting jobs must be released; cleared when the next request begins
 	shortJobs    int           // consecutive short jobs
 	meanDuration time.Duration // mean duration of those jobs
 	lastWaiter   slotWaiter    // the job that was added last
@@ -121,10 +123,10 @@ func (s *poolSlots) acquire(ctx context.Context, t slotWaiter) bool {
 	if ctx.Err() == nil && !isReleasing {
 		select {
 		case s.busy <- struct{}{}:
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.unstarted--
-			return true
+			if s.markStarted() {
+				return true
+			}
+			<-s.busy
 		case <-timeout:
 		case <-ctx.Done():
 		}
@@ -136,6 +138,27 @@ func (s *poolSlots) acquire(ctx context.Context, t slotWaiter) bool {
 		s.isReleasing = true
 	})
 	return false
+}
+
+// markStarted counts a job that has got a slot. It reports false if releasePrefetched was called while the job waited.
+func (s *poolSlots) markStarted() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isReleasing {
+		return false
+	}
+	s.unstarted--
+	return true
+}
+
+// releasePrefetched makes acquire fail for the waiting jobs, if they outnumber the free slots.
+func (s *poolSlots) releasePrefetched() {
+	s.update(func() {
+		s.shortJobs = 0
+		if s.unfinished > cap(s.busy) {
+			s.isReleasing = true
+		}
+	})
 }
 
 // free returns a slot that a job has occupied for d.

@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/command"
 	"workmanager/node/internal/exec"
+	"workmanager/web/api"
 	"workmanager/web/api/handlerwire"
 	"workmanager/web/client"
 )
@@ -70,6 +71,9 @@ func readOutcome(f handlerwire.Frame, body io.Reader, tempDir string) (o outcome
 	case handlerwire.Done:
 		return readOutput(f, body, tempDir)
 	case handlerwire.Snooze:
+		if f.Scope == api.ScopeKind {
+			return outcome{err: client.SnoozeAll(toDelay(f.Delay))}, nil
+		}
 		return outcome{err: client.Snooze(toDelay(f.Delay))}, nil
 	}
 	if _, err := io.CopyN(io.Discard, body, max(0, f.Bytes-jobs.MaxStderrBytes)); err != nil {

@@ -43,7 +43,7 @@ const (
 	Text     Type = "text"     // live text follows, in UTF-8
 	Done     Type = "done"     // MediaType; the output follows
 	Fail     Type = "fail"     // Error, Final, RetryAfter; a traceback follows
-	Snooze   Type = "snooze"   // Delay
+	Snooze   Type = "snooze"   // Delay, Scope
 )
 
 func (t Type) isKnown() bool {
@@ -74,6 +74,7 @@ type Frame struct {
 	Final      bool     `json:"final,omitempty"`       // the job is not retried
 	RetryAfter *float64 `json:"retry_after,omitempty"` // replaces the usual backoff
 	Delay      float64  `json:"delay,omitempty"`
+	Scope      string   `json:"scope,omitempty"` // "kind" asks that the kind's other jobs wait too
 
 	AlreadyStarted bool `json:"already_started,omitempty"` // an earlier execution has started the job
 

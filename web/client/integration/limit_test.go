@@ -64,3 +64,19 @@ func TestSetLimit_onlyADefaultRemovesNoLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestSetLimit_zeroKeepsTheLimitPerLabel(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		for _, step := range []struct{ set, want api.KindLimit }{
+			{api.KindLimit{PerLabel: 3}, api.KindLimit{PerLabel: 3}},
+			{api.KindLimit{Concurrency: 4}, api.KindLimit{Concurrency: 4, PerLabel: 3}},
+			{api.KindLimit{}, api.KindLimit{PerLabel: 3}},
+			{api.KindLimit{Concurrency: 4, PerLabel: -1}, api.KindLimit{Concurrency: 4}},
+			{api.KindLimit{}, api.KindLimit{}},
+		} {
+			if got, err := c.SetLimit(t.Context(), "k", step.set); err != nil || got != step.want {
+				t.Errorf("SetLimit(%+v) = %+v, %v; want %+v", step.set, got, err, step.want)
+			}
+		}
+	})
+}
