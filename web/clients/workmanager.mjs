@@ -274,6 +274,19 @@ import { inspect, types } from "node:util";
  */
 
 /**
+ * @typedef {object} LimitOptions
+ * @property {number} [concurrency] The maximum number of running jobs.
+ * @property {number} [perLabel] The same for each label. It implies fair.
+ * @property {string} [rate] The attempts that may start per period, such as "100/1m".
+ * @property {boolean} [fair] Labels take turns.
+ */
+
+/**
+ * The limits that a kind has.
+ * @typedef {{concurrency?: number, per_label?: number, rate?: string, fair?: boolean}} Limit
+ */
+
+/**
  * A cron entry as the API returns it. /docs/api describes the fields.
  * @typedef {object} Schedule
  * @property {string} name
@@ -377,13 +390,29 @@ export class SubmitFailed extends WorkmanagerError {
 
 /** Throw it in a handler to run the job again after a delay, without using a retry. */
 export class Snooze extends Error {
-  /** @param {Duration | null} [delay] 60 s by default. */
-  constructor(delay) {
+  /**
+   * @param {Duration | null} [delay] 60 s by default.
+   * @param {{scope?: "kind"}} [options] The scope "kind" asks that the client's other jobs of the kind wait too, as for a
+   *   quota or an outage. A node stops the kind once ten different jobs have asked since one last completed there.
+   */
+  constructor(delay, options) {
     rejectEmptyTime({ delay });
+    const { scope, ...unknown } = options ?? {};
+    const hasOnlyScope = typeof (options ?? {}) === "object" && Object.keys(unknown).length === 0;
+    if (!hasOnlyScope || (scope ?? "kind") !== "kind") {
+      throw new TypeError(`invalid options ${inspect(options)}; give { scope: "kind" }, or none to snooze only this job`);
+    }
+
     delay ??= 60;
     super(`snoozed for ${duration(delay)}`);
     this.delay = delay;
+    this.scope = scope;
   }
+}
+
+/** @param {unknown} error */
+function snoozesKind(error) {
+  return error instanceof Snooze && error.scope === "kind";
 }
 
 /** Throw it in a handler to fail the attempt and choose the delay before the next. */
@@ -871,6 +900,7 @@ const MAX_DELAY = 366 * DAY;
 /** @type {Record<string, number[]>} */
 const DURATION_RANGES = { timeout: [0, 30 * DAY], delay: [0, MAX_DELAY], max_backoff: [0.001, DAY], catch_up: [0, MAX_DELAY] };
 const MAX_INTEGERS = { priority: 9, retries: 100 };
+const MAX_CONCURRENCY = 1_000_000;
 const MAX_ACTION_JOBS = 10_000;
 const MAX_TEXT_BYTES = 255;
 const MAX_HEADERS_BYTES = 2 << 10; // of all names and values
@@ -1135,6 +1165,30 @@ async function scheduleSpec({ cron, zone = "UTC", catchUp, overlap, kind, data, 
     timeout: timeout === undefined ? undefined : parseDelay(timeout, "timeout"),
     max_backoff: duration(maxBackoff),
   };
+}
+
+/**
+ * Returns the given options of setLimit, under the API's names. It checks only the shape of the rate.
+ * @param {LimitOptions} options
+ * @returns {Limit}
+ */
+function limitChanges({ concurrency, perLabel, rate, fair, ...unknown }) {
+  rejectUnknown(unknown);
+  checkRange("concurrency", concurrency ?? 0, MAX_CONCURRENCY); // JSON would turn NaN into null, which removes a limit
+  checkRange("perLabel", perLabel ?? 0, MAX_CONCURRENCY);
+  if (!/^([1-9]\d*\/.+)?$/.test(rate ?? "")) throw invalid(`rate: ${inspect(rate)} is not COUNT/PERIOD; example: 100/1m`);
+
+  const entries = Object.entries({ concurrency, per_label: perLabel, rate, fair });
+  return Object.fromEntries(entries.filter(([, value]) => value !== undefined && value !== null));
+}
+
+/**
+ * Returns the limits that are set, without a kind's defaults.
+ * @param {Limit} limit
+ * @returns {Limit}
+ */
+function limitsInEffect({ concurrency, per_label, rate, fair }) {
+  return Object.fromEntries(Object.entries({ concurrency, per_label, rate, fair }).filter(([, value]) => value));
 }
 
 /**
@@ -3022,6 +3076,7 @@ const MAX_AHEAD = 2 * MAX_LEASES;
  * @property {number} leasedAt
  * @property {boolean} isAhead Whether all slots were taken when the job arrived.
  * @property {boolean} isStarted Whether the handler has been called.
+ * @property {boolean} [isRefused] Whether the handler has asked to snooze the kind.
  * @property {number} deadline The end of the job's timeout, which the download and the handler each get in full.
  * @property {number} warnAt When a cancelled handler is logged as stuck.
  * @property {number} [progress] The latest value, until the node has it.
@@ -3476,7 +3531,7 @@ class Worker {
     } finally {
       this.#slots.delete(lease);
       abandoned.delete(lease);
-      this.#demand.record(now() - start);
+      this.#demand.record(lease.isRefused ? Infinity : now() - start);
     }
   }
 
@@ -3509,12 +3564,36 @@ class Worker {
     lease.deadline = Infinity; // a slow upload is not a stuck handler
     const flushing = this.#texts.flush(lease.ticket);
     if (flushing) await flushing;
-    if ("error" in result) {
+    if ("error" in result && snoozesKind(result.error)) {
+      await this.#snoozeKind(lease, failureOutcome(lease.execution, result.error));
+    } else if ("error" in result) {
       this.#report(lease, failureOutcome(lease.execution, result.error));
     } else if (result.body.length <= MAX_INLINE_OUTPUT) {
       this.#report(lease, { output: result.body.toString("base64"), type: result.type });
     } else {
       await this.#upload(lease, result.body, result.type);
+    }
+  }
+
+  /**
+   * Sends a snooze in its own request, since a batch has no scope. The jobs that were leased ahead would be refused
+   * too, so they are released.
+   * @param {Lease} lease
+   * @param {Outcome} outcome
+   */
+  async #snoozeKind(lease, outcome) {
+    lease.isRefused = true;
+    this.#demand.record(Infinity);
+    this.#isReleasing ||= this.#waiting.some(({ isAhead }) => isAhead);
+    this.#dispatch();
+
+    const query = { back: true, retry_after: outcome.retry_after, scope: "kind" };
+    try {
+      await this.#request("DELETE", `/v1/leases/${lease.ticket}`, { query, retryFor: Infinity, parse: objectWith("id") });
+      this.#forget(lease);
+    } catch (error) {
+      if (!(error instanceof WorkmanagerError)) throw error;
+      this.#report(lease, outcome); // a batch handles each kind of refusal
     }
   }
 
@@ -3932,7 +4011,10 @@ async function flushOutput() {
 function failureFrame(execution, error) {
   const warn = execution.warn.bind(execution);
   try {
-    if (error instanceof Snooze) return { type: "snooze", delay: parseDelay(String(clampDelay(error.delay, warn))) };
+    if (error instanceof Snooze) {
+      const scope = snoozesKind(error) ? "kind" : undefined;
+      return { type: "snooze", delay: parseDelay(String(clampDelay(error.delay, warn))), scope };
+    }
     const { message, final, after, stderr } = classify(error, warn);
     execution.notify(error);
     return { type: "fail", error: message, final, retry_after: after ? parseDelay(after) : undefined, body: stderr };
@@ -4657,6 +4739,21 @@ export class Client {
   }
 
   /**
+   * Changes a kind's limits, and returns those in effect. It requires an operator's token. An option that is not
+   * given keeps its value. 0 removes a limit, and "" the rate.
+   * @param {keyof Kinds & string} kind
+   * @param {LimitOptions} options
+   * @returns {Promise<Limit>}
+   */
+  async setLimit(kind, options) {
+    const changes = limitChanges(options);
+    const path = `/v1/kinds/${segment(kind)}/limit`;
+    const { concurrency = 0, rate, fair } = await this.#transport.json("GET", path);
+    const body = JSON.stringify({ concurrency, rate, fair, ...changes });
+    return limitsInEffect(await this.#transport.json("PUT", path, { body, headers: { "Content-Type": "application/json" } }));
+  }
+
+  /**
    * Creates or replaces a schedule, which submits a job at the times of a cron expression. Setting an
    * unchanged schedule does nothing.
    * @param {string} name
@@ -4904,6 +5001,7 @@ async function confirmFilter(params, request) {
 
 // A node's limits, which FakeClient enforces.
 const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now";
+const MIN_ASKERS = 10; // the different jobs that must ask to snooze their kind before it stops
 
 const PURGED_FIELDS = ["name", "labels", "group", "unique", "parallel", "error", "output_bytes", "output_type"];
 const STATES = [...JOB_STATES, ...WAITING_STATES];
@@ -4927,7 +5025,7 @@ const STATES = [...JOB_STATES, ...WAITING_STATES];
 
 /**
  * A Client for tests, which needs no node. It refuses the options that a node refuses, runs jobs when asked to,
- * and ignores delays and timeouts.
+ * and ignores delays, timeouts and limits.
  * @template {Record<string, any>} [Kinds=Record<string, any>]
  * @extends {Client<Kinds>}
  */
@@ -4951,6 +5049,14 @@ export class FakeClient extends Client {
   #feed = [];
   /** @type {Map<string, Schedule>} */
   #schedules = new Map();
+  /** @type {Map<string, Limit>} */
+  #limits = new Map();
+  /** @type {Set<FakeJob>} The jobs, in the order in which those of a priority start. */
+  #order = new Set();
+  /** @type {Map<string, string[]>} By kind, the latest jobs that asked to snooze it since one completed. */
+  #askers = new Map();
+  /** @type {Job[]} The snoozed jobs that stop their kinds. */
+  #stoppers = [];
 
   /**
    * @param {Partial<Handlers<[Kinds][Kinds extends any ? 0 : never]>>} [handlers] The index keeps TypeScript from inferring Kinds.
@@ -5034,6 +5140,7 @@ export class FakeClient extends Client {
     const entry = { job, query, headers, input, output: Buffer.alloc(0), retries, failures: 0, hasDelay: startDelay(query) > 0 };
     this.#byID.set(job.id, entry);
     this.#byKey.set(key, entry);
+    this.#order.add(entry);
     this.#joinGroup(entry);
     const recorded = { ...options };
     if (headers) recorded.headers = { ...headers };
@@ -5044,7 +5151,7 @@ export class FakeClient extends Client {
 
   /**
    * Runs the queued jobs that have a handler, and those that they submit, by priority. A snoozed job
-   * waits for the next drain.
+   * or kind waits for the next drain.
    * @param {Partial<Handlers<Kinds>>} [handlers] By default those of the constructor and of work.
    * @returns {Promise<void>}
    */
@@ -5053,9 +5160,9 @@ export class FakeClient extends Client {
     for (const { job } of this.#byID.values()) delete job.delayed;
     for (;;) {
       let next;
-      for (const entry of this.#byID.values()) {
+      for (const entry of this.#order) {
         const handler = byKind.get(entry.job.kind);
-        if (!handler || !isDue(entry.job) || this.#isHeld(entry)) continue;
+        if (!handler || !this.#mayStart(entry.job) || this.#isHeld(entry)) continue;
         if (!next || entry.job.priority > next.entry.job.priority) next = { entry, handler };
       }
       if (!next) return;
@@ -5093,7 +5200,7 @@ export class FakeClient extends Client {
     while (!entry.job.finished_at) {
       const next = this.#isHeld(entry) ? this.#membersOf(entry)[0] : entry;
       const handler = this.#handlers.get(next.job.kind);
-      if (handler && isDue(next.job)) next.running = this.#attempt(next, handler);
+      if (handler && this.#mayStart(next.job)) next.running = this.#attempt(next, handler);
       if (next.job.state !== "leased") break;
       await next.running;
     }
@@ -5107,6 +5214,14 @@ export class FakeClient extends Client {
     if (ended.state !== "completed") throw new JobFailed(ended);
     if (ended.purged) throw new WorkmanagerError(`job ${ended.id} was purged`, 409, "not_completed");
     return Buffer.from(this.#find(job).output);
+  }
+
+  /** @type {Client<Kinds>["setLimit"]} */
+  async setLimit(kind, options) {
+    checkKind(kind);
+    const limit = { ...this.#limits.get(kind), ...limitChanges(options) };
+    this.#limits.set(kind, limit);
+    return limitsInEffect(limit);
   }
 
   /**
@@ -5362,6 +5477,36 @@ export class FakeClient extends Client {
     return !entry.job.parallel && this.#membersOf(entry)[0] !== entry;
   }
 
+  /**
+   * Reports whether a job is due, and its kind is not stopped.
+   * @param {Job} job
+   */
+  #mayStart(job) {
+    if (!isDue(job)) return false;
+    this.#stoppers = this.#stoppers.filter(({ delayed }) => delayed);
+    return !this.#stoppers.some(({ kind }) => kind === job.kind);
+  }
+
+  /**
+   * Applies a job's request to snooze its kind. It follows jobs/kindsnooze.go.
+   * @param {FakeJob} entry
+   */
+  #snoozeKind(entry) {
+    const { job } = entry;
+    const others = this.#askers.get(job.kind)?.filter((id) => id !== job.id) ?? [];
+    const askers = [...others, job.id];
+    if (askers.length === MIN_ASKERS) {
+      this.#stoppers.push(job);
+      askers.shift();
+    }
+    this.#askers.set(job.kind, askers);
+
+    if (job.attempts > 1) { // it returns to the back of its priority
+      this.#order.delete(entry);
+      this.#order.add(entry);
+    }
+  }
+
   /** @param {FakeJob} entry */
   #joinGroup(entry) {
     const { group, kind, unique, parallel } = entry.job;
@@ -5400,6 +5545,7 @@ export class FakeClient extends Client {
     if ("body" in result) {
       entry.output = Buffer.from(result.body);
       this.#end(entry, { state: "completed", output_bytes: result.body.length, output_type: result.type });
+      this.#askers.delete(job.kind);
       return;
     }
     const { back, final, error } = rejectInvalidDelay(failureOutcome(execution, result.error));
@@ -5408,6 +5554,7 @@ export class FakeClient extends Client {
     job.state = "queued";
     if (back) {
       job.delayed = "snoozed";
+      if (snoozesKind(result.error)) this.#snoozeKind(entry);
     } else if (final || entry.failures === entry.retries) {
       this.#end(entry, { state: "failed", error });
     } else {

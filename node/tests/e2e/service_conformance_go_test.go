@@ -84,6 +84,7 @@ func (w *conformanceWorker) handle(ctx context.Context, input io.Reader, job cli
 			"permanent":   client.Permanent(errors.New("no such user")),
 			"retry":       client.RetryAfter(errors.New("busy"), time.Hour),
 			"snooze":      client.Snooze(time.Hour),
+			"snooze kind": client.SnoozeAll(time.Hour),
 		}[argument]
 	case "hang":
 		select {}

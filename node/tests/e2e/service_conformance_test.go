@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/tests/e2e/harness"
@@ -46,6 +47,8 @@ var conformanceScenarios = []struct {
 	{"concurrent submits", nodeRoutes, (*conformance).concurrentSubmits},
 	{"several kinds", []string{directly, throughNginx, oneNodeDown, toLastRelease}, (*conformance).severalKinds},
 	{"progress and cancellation", []string{directly, throughNginx, toLastRelease, throughWorker}, (*conformance).progress},
+	{"a snooze of the kind", []string{directly, throughNginx, oneNodeDown}, (*conformance).snoozedKind},
+	{"a snooze of the kind in a frame", []string{throughWorker}, (*conformance).snoozedKind},
 	{"pages of the proxy", []string{throughNginx}, (*conformance).proxyPages},
 	{"all slots are stuck", []string{directly}, (*conformance).stuckSlots},
 }
@@ -162,12 +165,14 @@ func (c *conformance) outcomes() {
 		{action: "raise", argument: "permanent", state: "failed", reason: "no such user", starts: 1},
 		{action: "raise", argument: "retry", state: "queued", delayed: "retry", starts: 1},
 		{action: "raise", argument: "snooze", options: "retries=0", state: "queued", delayed: "snoozed", starts: 1},
+		{action: "raise", argument: "snooze kind", options: "retries=0", state: "queued", delayed: "snoozed", starts: 1},
 		{action: "await", argument: "/none", options: "retries=0&timeout=1s", state: "failed", starts: 1},
 	}
 	if c.language != ".go" { // its types rule these out
 		cases = append(cases,
 			outcome{action: "unencodable", state: "failed", reason: "cannot be encoded", starts: 1},
 			outcome{action: "raise", argument: "snooze text", options: "retries=0", state: "queued", delayed: "snoozed", starts: 1},
+			outcome{action: "raise", argument: "snooze kind nonsense", options: retryOnce, state: "failed", reason: "soon", starts: 2},
 			outcome{action: "raise", argument: "snooze nonsense", options: retryOnce, state: "failed", reason: "soon", starts: 2})
 	}
 	if c.language == ".py" {
@@ -253,6 +258,30 @@ func (c *conformance) progress() {
 	c.node.AwaitJob(id, "at 40%", func(j api.Job) bool { return j.Progress == 0.4 })
 	c.node.Must(http.StatusOK, "DELETE", "/v1/jobs/"+id, nil)
 	c.node.AwaitOutput(c.add("b", "echo", "", "", "the slot is free"), "the slot is free")
+}
+
+// With one slot, no job starts after the one that stops its kind, although refusals are as quick as short jobs.
+func (c *conformance) snoozedKind() {
+	var ids []string
+	for range 3 * jobs.MinAskers {
+		ids = append(ids, c.add("a", "raise", "snooze kind", "retries=0", ""))
+	}
+	worker := c.startWorker("1")
+	stopper := ids[jobs.MinAskers-1]
+	c.node.AwaitJob(stopper, "snoozed", func(j api.Job) bool { return j.Delayed == "snoozed" })
+
+	other := c.add("b", "echo", "", "", "another kind runs")
+	c.node.AwaitOutput(other, "another kind runs")
+	c.checkStarts(worker, other, 1)
+	for _, id := range ids[jobs.MinAskers:] {
+		c.checkStarts(worker, id, 0)
+	}
+
+	var why api.Explanation
+	harness.Decode(c.t, c.node.Must(http.StatusOK, "GET", "/v1/jobs/"+ids[len(ids)-1]+"/explain", nil), &why)
+	if why.Snooze == nil || why.Snooze.Job != stopper {
+		c.t.Errorf("got the explanation %+v, want a snooze by job %s", why, stopper)
+	}
 }
 
 func (c *conformance) proxyPages() {

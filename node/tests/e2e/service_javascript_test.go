@@ -46,6 +46,13 @@ func TestClients_javaScriptPurge(t *testing.T) {
 	runJavaScriptTests(t, "client_purge.test.mjs")
 }
 
+// TestClients_javaScriptKinds runs the tests of setLimit and of a snooze of the kind.
+func TestClients_javaScriptKinds(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	runJavaScriptTests(t, "client_kinds.test.mjs")
+}
+
 // TestClients_javaScriptStops runs the tests of handlers that outlast the grace.
 func TestClients_javaScriptStops(t *testing.T) {
 	tier.Long(t)

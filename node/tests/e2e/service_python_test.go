@@ -30,6 +30,12 @@ func TestClients_pythonPurge(t *testing.T) {
 	runPythonTests(t, "python3", "client_purge.py")
 }
 
+// TestClients_pythonKinds runs the tests of set_limit and of a snooze of the kind.
+func TestClients_pythonKinds(t *testing.T) {
+	tier.Long(t)
+	runPythonTests(t, "python3", "client_kinds.py")
+}
+
 func TestClients_cancelledWorkAsyncReleasesItsJobs(t *testing.T) {
 	tier.Long(t)
 	runPythonTests(t, needTool(t, "WORKMANAGER_E2E_FASTAPI"), "client_cancel.py")

@@ -13,6 +13,8 @@ import {
   filterParams,
   HeaderSource,
   isFilter,
+  limitChanges,
+  limitsInEffect,
   listedIDs,
   rejectFilter,
   rejectGuards,
@@ -28,7 +30,7 @@ import { Worker } from "./worker.mjs";
 /** @import { Buffer } from "node:buffer" */
 /** @import { Action, ActionOptions, Counts, Duration, Filter, FilterArgument, Handler, Handlers, Job } from "./models.mjs" */
 /** @import { JobHeaders, RescheduleOptions, Schedule, ScheduleOptions, SubmitArguments } from "./models.mjs" */
-/** @import { NewJob, SubmitOptions, TextUpdate, WorkOptions } from "./models.mjs" */
+/** @import { Limit, LimitOptions, NewJob, SubmitOptions, TextUpdate, WorkOptions } from "./models.mjs" */
 /** @import { FilterParams, Start } from "./options.mjs" */
 
 const ACTION_POLL = 0.25; // between requests for the progress of an action
@@ -368,6 +370,21 @@ export class Client {
   /** @returns {JobAccess} */
   #access() {
     return fakeAccess.get(this) ?? new NodeAccess(this.#transport);
+  }
+
+  /**
+   * Changes a kind's limits, and returns those in effect. It requires an operator's token. An option that is not
+   * given keeps its value. 0 removes a limit, and "" the rate.
+   * @param {keyof Kinds & string} kind
+   * @param {LimitOptions} options
+   * @returns {Promise<Limit>}
+   */
+  async setLimit(kind, options) {
+    const changes = limitChanges(options);
+    const path = `/v1/kinds/${segment(kind)}/limit`;
+    const { concurrency = 0, rate, fair } = await this.#transport.json("GET", path);
+    const body = JSON.stringify({ concurrency, rate, fair, ...changes });
+    return limitsInEffect(await this.#transport.json("PUT", path, { body, headers: { "Content-Type": "application/json" } }));
   }
 
   /**

@@ -59,13 +59,29 @@ export class SubmitFailed extends WorkmanagerError {
 
 /** Throw it in a handler to run the job again after a delay, without using a retry. */
 export class Snooze extends Error {
-  /** @param {Duration | null} [delay] 60 s by default. */
-  constructor(delay) {
+  /**
+   * @param {Duration | null} [delay] 60 s by default.
+   * @param {{scope?: "kind"}} [options] The scope "kind" asks that the client's other jobs of the kind wait too, as for a
+   *   quota or an outage. A node stops the kind once ten different jobs have asked since one last completed there.
+   */
+  constructor(delay, options) {
     rejectEmptyTime({ delay });
+    const { scope, ...unknown } = options ?? {};
+    const hasOnlyScope = typeof (options ?? {}) === "object" && Object.keys(unknown).length === 0;
+    if (!hasOnlyScope || (scope ?? "kind") !== "kind") {
+      throw new TypeError(`invalid options ${inspect(options)}; give { scope: "kind" }, or none to snooze only this job`);
+    }
+
     delay ??= 60;
     super(`snoozed for ${duration(delay)}`);
     this.delay = delay;
+    this.scope = scope;
   }
+}
+
+/** @param {unknown} error */
+export function snoozesKind(error) {
+  return error instanceof Snooze && error.scope === "kind";
 }
 
 /** Throw it in a handler to fail the attempt and choose the delay before the next. */

@@ -10,6 +10,7 @@ import { isDue, optionSeconds, parseDelay, segment } from "./encoding.mjs";
 import {
   invalid,
   JobFailed,
+  snoozesKind,
   SubmitFailed,
   timeoutError,
   warnOnStderr,
@@ -31,6 +32,8 @@ import {
   checkOptions,
   checkSchedule,
   HeaderSource,
+  limitChanges,
+  limitsInEffect,
   parseSince,
   rejectGuards,
   rejectInvalidDelay,
@@ -45,11 +48,12 @@ import { encode } from "./values.mjs";
 
 /** @import { ActionName, JobAccess } from "./client.mjs" */
 /** @import { Handler, Handlers, Job, JobHeaders, Schedule, SubmitArguments, SubmitOptions } from "./models.mjs" */
-/** @import { NewJob, WorkOptions } from "./models.mjs" */
+/** @import { Limit, NewJob, WorkOptions } from "./models.mjs" */
 /** @import { FilterParams, Start } from "./options.mjs" */
 
 // A node's limits, which FakeClient enforces.
 const RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now";
+const MIN_ASKERS = 10; // the different jobs that must ask to snooze their kind before it stops
 
 const PURGED_FIELDS = ["name", "labels", "group", "unique", "parallel", "error", "output_bytes", "output_type"];
 const STATES = [...JOB_STATES, ...WAITING_STATES];
@@ -73,7 +77,7 @@ const STATES = [...JOB_STATES, ...WAITING_STATES];
 
 /**
  * A Client for tests, which needs no node. It refuses the options that a node refuses, runs jobs when asked to,
- * and ignores delays and timeouts.
+ * and ignores delays, timeouts and limits.
  * @template {Record<string, any>} [Kinds=Record<string, any>]
  * @extends {Client<Kinds>}
  */
@@ -97,6 +101,14 @@ export class FakeClient extends Client {
   #feed = [];
   /** @type {Map<string, Schedule>} */
   #schedules = new Map();
+  /** @type {Map<string, Limit>} */
+  #limits = new Map();
+  /** @type {Set<FakeJob>} The jobs, in the order in which those of a priority start. */
+  #order = new Set();
+  /** @type {Map<string, string[]>} By kind, the latest jobs that asked to snooze it since one completed. */
+  #askers = new Map();
+  /** @type {Job[]} The snoozed jobs that stop their kinds. */
+  #stoppers = [];
 
   /**
    * @param {Partial<Handlers<[Kinds][Kinds extends any ? 0 : never]>>} [handlers] The index keeps TypeScript from inferring Kinds.
@@ -180,6 +192,7 @@ export class FakeClient extends Client {
     const entry = { job, query, headers, input, output: Buffer.alloc(0), retries, failures: 0, hasDelay: startDelay(query) > 0 };
     this.#byID.set(job.id, entry);
     this.#byKey.set(key, entry);
+    this.#order.add(entry);
     this.#joinGroup(entry);
     const recorded = { ...options };
     if (headers) recorded.headers = { ...headers };
@@ -190,7 +203,7 @@ export class FakeClient extends Client {
 
   /**
    * Runs the queued jobs that have a handler, and those that they submit, by priority. A snoozed job
-   * waits for the next drain.
+   * or kind waits for the next drain.
    * @param {Partial<Handlers<Kinds>>} [handlers] By default those of the constructor and of work.
    * @returns {Promise<void>}
    */
@@ -199,9 +212,9 @@ export class FakeClient extends Client {
     for (const { job } of this.#byID.values()) delete job.delayed;
     for (;;) {
       let next;
-      for (const entry of this.#byID.values()) {
+      for (const entry of this.#order) {
         const handler = byKind.get(entry.job.kind);
-        if (!handler || !isDue(entry.job) || this.#isHeld(entry)) continue;
+        if (!handler || !this.#mayStart(entry.job) || this.#isHeld(entry)) continue;
         if (!next || entry.job.priority > next.entry.job.priority) next = { entry, handler };
       }
       if (!next) return;
@@ -239,7 +252,7 @@ export class FakeClient extends Client {
     while (!entry.job.finished_at) {
       const next = this.#isHeld(entry) ? this.#membersOf(entry)[0] : entry;
       const handler = this.#handlers.get(next.job.kind);
-      if (handler && isDue(next.job)) next.running = this.#attempt(next, handler);
+      if (handler && this.#mayStart(next.job)) next.running = this.#attempt(next, handler);
       if (next.job.state !== "leased") break;
       await next.running;
     }
@@ -253,6 +266,14 @@ export class FakeClient extends Client {
     if (ended.state !== "completed") throw new JobFailed(ended);
     if (ended.purged) throw new WorkmanagerError(`job ${ended.id} was purged`, 409, "not_completed");
     return Buffer.from(this.#find(job).output);
+  }
+
+  /** @type {Client<Kinds>["setLimit"]} */
+  async setLimit(kind, options) {
+    checkKind(kind);
+    const limit = { ...this.#limits.get(kind), ...limitChanges(options) };
+    this.#limits.set(kind, limit);
+    return limitsInEffect(limit);
   }
 
   /**
@@ -508,6 +529,36 @@ export class FakeClient extends Client {
     return !entry.job.parallel && this.#membersOf(entry)[0] !== entry;
   }
 
+  /**
+   * Reports whether a job is due, and its kind is not stopped.
+   * @param {Job} job
+   */
+  #mayStart(job) {
+    if (!isDue(job)) return false;
+    this.#stoppers = this.#stoppers.filter(({ delayed }) => delayed);
+    return !this.#stoppers.some(({ kind }) => kind === job.kind);
+  }
+
+  /**
+   * Applies a job's request to snooze its kind. It follows jobs/kindsnooze.go.
+   * @param {FakeJob} entry
+   */
+  #snoozeKind(entry) {
+    const { job } = entry;
+    const others = this.#askers.get(job.kind)?.filter((id) => id !== job.id) ?? [];
+    const askers = [...others, job.id];
+    if (askers.length === MIN_ASKERS) {
+      this.#stoppers.push(job);
+      askers.shift();
+    }
+    this.#askers.set(job.kind, askers);
+
+    if (job.attempts > 1) { // it returns to the back of its priority
+      this.#order.delete(entry);
+      this.#order.add(entry);
+    }
+  }
+
   /** @param {FakeJob} entry */
   #joinGroup(entry) {
     const { group, kind, unique, parallel } = entry.job;
@@ -546,6 +597,7 @@ export class FakeClient extends Client {
     if ("body" in result) {
       entry.output = Buffer.from(result.body);
       this.#end(entry, { state: "completed", output_bytes: result.body.length, output_type: result.type });
+      this.#askers.delete(job.kind);
       return;
     }
     const { back, final, error } = rejectInvalidDelay(failureOutcome(execution, result.error));
@@ -554,6 +606,7 @@ export class FakeClient extends Client {
     job.state = "queued";
     if (back) {
       job.delayed = "snoozed";
+      if (snoozesKind(result.error)) this.#snoozeKind(entry);
     } else if (final || entry.failures === entry.retries) {
       this.#end(entry, { state: "failed", error });
     } else {

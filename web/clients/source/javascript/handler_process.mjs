@@ -7,7 +7,7 @@ import net from "node:net";
 import process from "node:process";
 
 import { now, parseDelay } from "./encoding.mjs";
-import { property, Snooze, timeoutError, WorkmanagerError } from "./errors.mjs";
+import { property, Snooze, snoozesKind, timeoutError, WorkmanagerError } from "./errors.mjs";
 import { clampDelay, classify, Execution, newAttempt, TIMED_OUT } from "./execution.mjs";
 import { stopSignals } from "./signals.mjs";
 
@@ -213,7 +213,10 @@ async function flushOutput() {
 function failureFrame(execution, error) {
   const warn = execution.warn.bind(execution);
   try {
-    if (error instanceof Snooze) return { type: "snooze", delay: parseDelay(String(clampDelay(error.delay, warn))) };
+    if (error instanceof Snooze) {
+      const scope = snoozesKind(error) ? "kind" : undefined;
+      return { type: "snooze", delay: parseDelay(String(clampDelay(error.delay, warn))), scope };
+    }
     const { message, final, after, stderr } = classify(error, warn);
     execution.notify(error);
     return { type: "fail", error: message, final, retry_after: after ? parseDelay(after) : undefined, body: stderr };

@@ -25,6 +25,7 @@ const MAX_AHEAD = 2 * MAX_LEASES;
  * @property {number} leasedAt
  * @property {boolean} isAhead Whether all slots were taken when the job arrived.
  * @property {boolean} isStarted Whether the handler has been called.
+ * @property {boolean} [isRefused] Whether the handler has asked to snooze the kind.
  * @property {number} deadline The end of the job's timeout, which the download and the handler each get in full.
  * @property {number} warnAt When a cancelled handler is logged as stuck.
  * @property {number} [progress] The latest value, until the node has it.

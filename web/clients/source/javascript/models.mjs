@@ -243,6 +243,19 @@
  */
 
 /**
+ * @typedef {object} LimitOptions
+ * @property {number} [concurrency] The maximum number of running jobs.
+ * @property {number} [perLabel] The same for each label. It implies fair.
+ * @property {string} [rate] The attempts that may start per period, such as "100/1m".
+ * @property {boolean} [fair] Labels take turns.
+ */
+
+/**
+ * The limits that a kind has.
+ * @typedef {{concurrency?: number, per_label?: number, rate?: string, fair?: boolean}} Limit
+ */
+
+/**
  * A cron entry as the API returns it. /docs/api describes the fields.
  * @typedef {object} Schedule
  * @property {string} name

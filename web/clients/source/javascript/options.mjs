@@ -9,7 +9,7 @@ import { encode } from "./values.mjs";
 
 /** @import http from "node:http" */
 /** @import { Outcome } from "./execution.mjs" */
-/** @import { Duration, Filter, Job, RescheduleOptions, ScheduleOptions, SubmitOptions } from "./models.mjs" */
+/** @import { Duration, Filter, Job, Limit, LimitOptions, RescheduleOptions, ScheduleOptions, SubmitOptions } from "./models.mjs" */
 
 // A node's limits, which FakeClient enforces.
 export const DAY = 86400;
@@ -17,6 +17,7 @@ const MAX_DELAY = 366 * DAY;
 /** @type {Record<string, number[]>} */
 const DURATION_RANGES = { timeout: [0, 30 * DAY], delay: [0, MAX_DELAY], max_backoff: [0.001, DAY], catch_up: [0, MAX_DELAY] };
 const MAX_INTEGERS = { priority: 9, retries: 100 };
+const MAX_CONCURRENCY = 1_000_000;
 const MAX_ACTION_JOBS = 10_000;
 const MAX_TEXT_BYTES = 255;
 const MAX_HEADERS_BYTES = 2 << 10; // of all names and values
@@ -281,6 +282,30 @@ export async function scheduleSpec({ cron, zone = "UTC", catchUp, overlap, kind,
     timeout: timeout === undefined ? undefined : parseDelay(timeout, "timeout"),
     max_backoff: duration(maxBackoff),
   };
+}
+
+/**
+ * Returns the given options of setLimit, under the API's names. It checks only the shape of the rate.
+ * @param {LimitOptions} options
+ * @returns {Limit}
+ */
+export function limitChanges({ concurrency, perLabel, rate, fair, ...unknown }) {
+  rejectUnknown(unknown);
+  checkRange("concurrency", concurrency ?? 0, MAX_CONCURRENCY); // JSON would turn NaN into null, which removes a limit
+  checkRange("perLabel", perLabel ?? 0, MAX_CONCURRENCY);
+  if (!/^([1-9]\d*\/.+)?$/.test(rate ?? "")) throw invalid(`rate: ${inspect(rate)} is not COUNT/PERIOD; example: 100/1m`);
+
+  const entries = Object.entries({ concurrency, per_label: perLabel, rate, fair });
+  return Object.fromEntries(entries.filter(([, value]) => value !== undefined && value !== null));
+}
+
+/**
+ * Returns the limits that are set, without a kind's defaults.
+ * @param {Limit} limit
+ * @returns {Limit}
+ */
+export function limitsInEffect({ concurrency, per_label, rate, fair }) {
+  return Object.fromEntries(Object.entries({ concurrency, per_label, rate, fair }).filter(([, value]) => value));
 }
 
 /**

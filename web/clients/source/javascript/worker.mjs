@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { BATCHES_IN_FLIGHT, joinLines, LineQueue, parseReplies } from "./batching.mjs";
 import { now, segment, sleep } from "./encoding.mjs";
-import { isTooLarge, jobLabel, timeoutError, Unavailable, WorkmanagerError } from "./errors.mjs";
+import { isTooLarge, jobLabel, snoozesKind, timeoutError, Unavailable, WorkmanagerError } from "./errors.mjs";
 import { Execution, failureOutcome, MAX_INLINE_OUTPUT, newAttempt, TIMED_OUT } from "./execution.mjs";
 import { AHEAD_TIME, Condition, Demand, KindRotation, LEASE_POLL, nextOutcome, reportHeaders } from "./leasing.mjs";
 import { stopSignals } from "./signals.mjs";
@@ -352,7 +352,7 @@ export class Worker {
     } finally {
       this.#slots.delete(lease);
       abandoned.delete(lease);
-      this.#demand.record(now() - start);
+      this.#demand.record(lease.isRefused ? Infinity : now() - start);
     }
   }
 
@@ -385,12 +385,36 @@ export class Worker {
     lease.deadline = Infinity; // a slow upload is not a stuck handler
     const flushing = this.#texts.flush(lease.ticket);
     if (flushing) await flushing;
-    if ("error" in result) {
+    if ("error" in result && snoozesKind(result.error)) {
+      await this.#snoozeKind(lease, failureOutcome(lease.execution, result.error));
+    } else if ("error" in result) {
       this.#report(lease, failureOutcome(lease.execution, result.error));
     } else if (result.body.length <= MAX_INLINE_OUTPUT) {
       this.#report(lease, { output: result.body.toString("base64"), type: result.type });
     } else {
       await this.#upload(lease, result.body, result.type);
+    }
+  }
+
+  /**
+   * Sends a snooze in its own request, since a batch has no scope. The jobs that were leased ahead would be refused
+   * too, so they are released.
+   * @param {Lease} lease
+   * @param {Outcome} outcome
+   */
+  async #snoozeKind(lease, outcome) {
+    lease.isRefused = true;
+    this.#demand.record(Infinity);
+    this.#isReleasing ||= this.#waiting.some(({ isAhead }) => isAhead);
+    this.#dispatch();
+
+    const query = { back: true, retry_after: outcome.retry_after, scope: "kind" };
+    try {
+      await this.#request("DELETE", `/v1/leases/${lease.ticket}`, { query, retryFor: Infinity, parse: objectWith("id") });
+      this.#forget(lease);
+    } catch (error) {
+      if (!(error instanceof WorkmanagerError)) throw error;
+      this.#report(lease, outcome); // a batch handles each kind of refusal
     }
   }
 

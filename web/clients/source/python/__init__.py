@@ -20,7 +20,7 @@ from .client import Client
 from .errors import Error, JobFailed, Permanent, Retry, Snooze, SubmitFailed, Unavailable
 from .execution import Attempt, Handler
 from .fake import FakeClient
-from .models import Action, Counts, Filter, Job, Schedule, ScheduleSlot, Submission, TextUpdate
+from .models import Action, Counts, Filter, Job, Limit, Schedule, ScheduleSlot, Submission, TextUpdate
 
 __version__ = "0.19.0"
 
@@ -35,6 +35,7 @@ __all__ = [
     "Handler",
     "Job",
     "JobFailed",
+    "Limit",
     "Permanent",
     "Retry",
     "Schedule",

@@ -44,7 +44,7 @@ from .execution import (
 )
 from .follow_ups import _current_parent, _submit_headers, _take_follow_up
 from .handler_process import _HandlerProcess
-from .models import Action, Counts, Duration, Filter, Job, Schedule, Submission, TextUpdate, _HeadersFunction
+from .models import Action, Counts, Duration, Filter, Job, Limit, Schedule, Submission, TextUpdate, _HeadersFunction
 from .options import (
     _action_filter,
     _arg_list,
@@ -420,6 +420,24 @@ class Client:
         """Remove a schedule. The jobs that it has submitted stay."""
         self._json("DELETE", "/v1/schedules/" + _segment(name), {"owner": owner})
 
+    def set_limit(
+        self,
+        kind: str,
+        *,
+        concurrency: int | None = None,
+        per_label: int | None = None,
+        rate: str | None = None,
+        fair: bool | None = None,
+    ) -> Limit:
+        """Change a kind's limits, and return those in effect. It requires an operator's token.
+
+        concurrency bounds the running jobs, per_label those of each label, and rate the starts, as in "100/1m".
+        An option that is not given keeps its value. 0 removes a limit, and "" the rate.
+        """
+        changes = _given({"concurrency": concurrency, "per_label": per_label, "rate": rate, "fair": fair})
+        limit = self._change_limit(kind, changes)
+        return cast(Limit, {name: limit[name] for name in Limit.__annotations__ if limit.get(name)})
+
     def ended(
         self, kind: str | None = None, *, after: str | None = None, follow: bool = True
     ) -> Iterator[tuple[Job, str]]:
@@ -680,6 +698,14 @@ class Client:
         path = "/v1/schedules/" + _segment(name)
         request = _Request("PUT", path, {"owner": owner}, _to_json(spec).encode(), {"Content-Type": "application/json"})
         return cast(Schedule, _decode_json(self._try_nodes(request)))
+
+    def _change_limit(self, kind: str, changes: dict[str, Any]) -> dict[str, Any]:
+        path = f"/v1/kinds/{_segment(kind)}/limit"
+        old = self._json("GET", path)
+        kept = {"concurrency": old.get("concurrency", 0), "rate": old.get("rate", ""), "fair": old.get("fair", False)}
+        body = _to_json({**kept, **changes}).encode()
+        request = _Request("PUT", path, {}, body, {"Content-Type": "application/json"})
+        return cast("dict[str, Any]", _decode_json(self._try_nodes(request)))
 
     def _output_of_ended(self, job: Job) -> bytes:
         if job["state"] != "completed":

@@ -6,7 +6,7 @@ import contextlib
 import logging
 import traceback
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Literal
 
 from .models import Duration, Job
 
@@ -70,11 +70,17 @@ class Snooze(Exception):
     """Raise it in a handler to run the job again after a delay, without using a retry.
 
     The default is 60 s. A negative delay means now, as in Retry and submit.
+
+    scope="kind" asks that the client's other jobs of the kind wait too, as for a quota or an outage.
+    A node stops the kind once ten different jobs have asked since one last completed there.
     """
 
-    def __init__(self, delay: Duration | None = None) -> None:
+    def __init__(self, delay: Duration | None = None, *, scope: Literal["kind"] | None = None) -> None:
         _reject_empty_time({"delay": delay})
+        if scope not in (None, "kind"):
+            raise ValueError(f'invalid scope {scope!r}; give "kind", or omit it to snooze only this job')
         super().__init__(delay)
+        self.scope = scope
         self.delay = 60 if delay is None else delay
 
 
@@ -104,6 +110,10 @@ class _Failed(Permanent):
     def __init__(self, message: str, trace: str) -> None:
         super().__init__(message)
         self.trace = trace
+
+
+def _snoozes_kind(outcome: object) -> bool:
+    return isinstance(outcome, Snooze) and outcome.scope == "kind"
 
 
 def _remove_middle(error: str) -> str:

@@ -21,7 +21,17 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union, cast
 
 from .encoding import _base64, _duration, _parse_delay, _zero_if_negative
-from .errors import Error, Permanent, Retry, Snooze, _describe_with_cause, _format_trace, _group_members, log
+from .errors import (
+    Error,
+    Permanent,
+    Retry,
+    Snooze,
+    _describe_with_cause,
+    _format_trace,
+    _group_members,
+    _snoozes_kind,
+    log,
+)
 from .follow_ups import _allow_follow_ups, _parent
 from .models import Duration
 from .options import _DAY, _check_kind
@@ -447,10 +457,13 @@ def _ungroup(error: BaseException) -> BaseException:
 
 
 def _strictness(error: BaseException) -> tuple[int, float]:
-    """Order Snooze, Retry and Permanent, and equals by their delays."""
+    """Order Snooze, a Snooze of the kind, Retry and Permanent, and equals by their delays."""
     if isinstance(error, Permanent):
-        return 2, 0
-    rank, delay = (1, error.after) if isinstance(error, Retry) else (0, cast(Snooze, error).delay)
+        return 3, 0
+    if isinstance(error, Retry):
+        rank, delay = 2, error.after
+    else:
+        rank, delay = int(_snoozes_kind(error)), cast(Snooze, error).delay
     if delay is None:
         return rank, -math.inf
 

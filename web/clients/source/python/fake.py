@@ -17,7 +17,7 @@ from .awaiting import _wait_or_abort
 from .batching import _SubmitCall
 from .client import _DELAYED_STATES, _WAITING_STATES, Client
 from .encoding import _new_key, _parse_delay
-from .errors import Error, Snooze, _invalid
+from .errors import Error, Snooze, _invalid, _snoozes_kind
 from .execution import (
     _MAX_RETRY_DELAY,
     _MAX_TEXT,
@@ -40,6 +40,7 @@ from .options import (
     _MAX_PRIORITY,
     _check_grouping,
     _check_kind,
+    _check_limit,
     _check_options,
     _check_schedule,
     _check_submission,
@@ -59,6 +60,7 @@ _FAKE_POLL = 0.001  # seconds between looks at a job that another task or thread
 
 # A node's limits, which FakeClient enforces.
 _RETRY_DELAY_RULE = "waits for a retry or is snoozed, so delay or run_at can be at most 24h from now"
+_MIN_ASKERS = 10  # the different jobs that must ask to snooze their kind before it stops
 
 _PURGED_FIELDS = ("name", "labels", "group", "unique", "parallel", "error", "output_bytes", "output_type")
 _STATES = ("queued", "leased", "completed", "failed", "cancelled", *_WAITING_STATES)
@@ -82,7 +84,7 @@ class _FakeJob:
 
 
 class FakeClient(Client):
-    """A Client for tests, which needs no node. It runs jobs when asked to, and ignores delays and timeouts.
+    """A Client for tests, which needs no node. It runs jobs when asked to, and ignores delays, timeouts and limits.
 
     It refuses the options that a node refuses. work and work_async add their handlers, drain the queue and return.
     """
@@ -104,11 +106,14 @@ class FakeClient(Client):
         self._groups: dict[str | None, list[_FakeJob]] = {}  # the unfinished jobs: parallel ones, then in order
         self._feed: list[Job] = []
         self._schedules: dict[str, Schedule] = {}
+        self._limits: dict[str, dict[str, Any]] = {}
+        self._askers: dict[str, list[str]] = {}  # by kind, the latest jobs that asked to snooze it since one completed
+        self._stoppers: list[Job] = []  # the snoozed jobs that stop their kinds
 
     def drain(self, handlers: Mapping[str, Handler] | None = None) -> None:
         """Run the queued jobs that have a handler, and those that they submit, by priority.
 
-        handlers defaults to those of the constructor and of work. A snoozed job waits for the next drain.
+        handlers defaults to those of the constructor and of work. A snoozed job or kind waits for the next drain.
         """
         for call in self._due_calls(self._handlers if handlers is None else _handlers(handlers)):
             self._run(call)
@@ -428,6 +433,11 @@ class FakeClient(Client):
         self._schedules[name] = cast(Schedule, {"name": name, **spec, "next": []})
         return self._schedules[name].copy()
 
+    def _change_limit(self, kind: str, changes: dict[str, Any]) -> dict[str, Any]:
+        _check_limit(kind, changes)
+        self._limits.setdefault(kind, {}).update(changes)
+        return self._limits[kind]
+
     def _read_output(self, job: Job) -> bytes:
         if "purged" in job:
             raise Error(f"job {job['id']} was purged", 409, "not_completed")
@@ -497,8 +507,10 @@ class FakeClient(Client):
     def _lease(self, entries: Iterable[_FakeJob], handlers: Mapping[str, Handler]) -> _Call | None:
         """Begin an attempt of the first job that is due and has a handler."""
         with self._lock:
+            self._stoppers = [job for job in self._stoppers if "delayed" in job]
+            kinds = handlers.keys() - {job["kind"] for job in self._stoppers}
             due = (entry for entry in entries if _is_due(entry.job) and not self._is_held(entry))
-            entry = next((entry for entry in due if entry.job["kind"] in handlers), None)
+            entry = next((entry for entry in due if entry.job["kind"] in kinds), None)
             if entry is None:
                 return None
             job = entry.job
@@ -553,14 +565,29 @@ class FakeClient(Client):
                 job["output_bytes"] = len(outcome.body)
                 job["output_type"] = outcome.media_type
                 self._end(entry, "completed")
+                self._askers.pop(job["kind"], None)
             elif report.get("back"):
                 job["delayed"] = "snoozed"
+                if _snoozes_kind(outcome):
+                    self._snooze_kind(job)
             elif report["final"] or entry.failures == entry.retries:
                 job["error"] = report["error"]
                 self._end(entry, "failed")
             else:
                 entry.failures += 1
                 entry.last_error = report["error"]
+
+    def _snooze_kind(self, job: Job) -> None:
+        """Apply a job's request to snooze its kind. It follows jobs/kindsnooze.go."""
+        askers = [other for other in self._askers.get(job["kind"], []) if other != job["id"]] + [job["id"]]
+        if len(askers) == _MIN_ASKERS:
+            self._stoppers.append(job)
+            del askers[0]
+        self._askers[job["kind"]] = askers
+
+        if job["attempts"] > 1:  # it returns to the back of its priority
+            entries = self._unfinished[job["priority"]]
+            entries[job["id"]] = entries.pop(job["id"])
 
     def _end(self, entry: _FakeJob, state: Literal["completed", "failed", "cancelled"]) -> None:
         job = entry.job

@@ -20,7 +20,7 @@ from queue import SimpleQueue
 from typing import Any, Union
 
 from .encoding import _decode_arg, _parse_delay, _to_json
-from .errors import Error, Snooze, log
+from .errors import Error, Snooze, _snoozes_kind, log
 from .execution import (
     _TICK,
     _UNWIND_TIMEOUT,
@@ -374,7 +374,8 @@ def _failure_frame(error: BaseException) -> dict[str, Any]:
     """Return the frame for an exception of a handler."""
     try:
         if isinstance(error, Snooze):
-            return {"type": "snooze", "delay": _parse_delay(str(_cap_delay(error.delay)))}
+            scope = {"scope": "kind"} if _snoozes_kind(error) else {}
+            return {"type": "snooze", "delay": _parse_delay(str(_cap_delay(error.delay))), **scope}
         failure, after, trace = _classify(error)
         return {"type": "fail", **failure, "retry_after": _parse_delay(after) if after else None, "body": trace}
     except ValueError as invalid:

@@ -159,6 +159,15 @@ class Counts(TypedDict):
     cancelled: int
 
 
+class Limit(TypedDict, total=False):
+    """The limits that a kind has."""
+
+    concurrency: int
+    per_label: int
+    rate: str
+    fair: bool
+
+
 class _ScheduleFields(TypedDict):
     name: str
     cron: str

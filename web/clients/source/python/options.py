@@ -25,6 +25,7 @@ _DURATION_RANGES = {
     "max_backoff": (0.001, _DAY),
     "catch_up": (0, _MAX_DELAY),
 }
+_MAX_CONCURRENCY = 1_000_000
 _MAX_PRIORITY = 9
 _MAX_INTEGERS = {"priority": _MAX_PRIORITY, "retries": 100}
 _MAX_ACTION_JOBS = 10_000
@@ -223,6 +224,16 @@ def _has_ambiguous_weekdays(cron: str) -> bool:
     fields = cron.split()
     days = [int(day) for day in re.findall(r"(?<![/\d])\d+", fields[-1])]
     return fields[2:3] == ["?"] and bool(days) and 0 not in days
+
+
+def _check_limit(kind: str, limit: Mapping[str, Any]) -> None:
+    """Like _check_options for a kind's limits. It checks only the shape of the rate."""
+    _check_kind(kind)
+    for name in "concurrency", "per_label":
+        _check_range(name, limit.get(name, 0), _MAX_CONCURRENCY)
+    rate = limit.get("rate", "")
+    if not isinstance(rate, str) or not re.fullmatch(r"([1-9]\d*/.+)?", rate):
+        raise _invalid(f"rate: {rate!r} is not COUNT/PERIOD; example: 100/1m")
 
 
 def _check_range(name: str, value: object, maximum: int) -> None:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from .batching import _batch_request, _line_error, _LineQueue
 from .encoding import _base64, _segment
-from .errors import Error, Unavailable, log
+from .errors import Error, Unavailable, _snoozes_kind, log
 from .execution import (
     _MAX_INLINE_OUTPUT,
     _TICK,
@@ -395,8 +395,23 @@ class _Worker:
                 self._complete_alone(lease, outcome)
         elif self.is_aborted and not isinstance(outcome, Exception):  # asyncio.run cancels all tasks when it ends
             self._report(lease, back=True)
+        elif _snoozes_kind(outcome):
+            self._snooze_kind(lease, outcome)
         else:
             self._fail(lease, _failure_report(outcome), outcome)
+
+    def _snooze_kind(self, lease: _Lease, snooze: BaseException) -> None:
+        """Send a snooze in its own request, since a batch has no scope. The slot takes no job meanwhile."""
+        report = _failure_report(snooze)
+        lease.call.log_failure(report, snooze)
+        query = {"back": "true", "retry_after": report["retry_after"], "scope": "kind"}
+        request = _Request("DELETE", f"/v1/leases/{lease.ticket}", query, parse=partial(_parse_object, "id"))
+        try:
+            self._request(request, retry_for=math.inf)
+        except Error:  # a batch handles each kind of refusal
+            self._report(lease, **report)
+        else:
+            self._forget(lease.ticket)
 
     def _fail(self, lease: _Lease, report: dict[str, Any], error: BaseException | None = None) -> None:
         lease.call.log_failure(report, error)

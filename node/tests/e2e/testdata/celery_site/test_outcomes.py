@@ -173,6 +173,17 @@ class OutcomesTest(unittest.TestCase):
         self.ended(result.id, "completed")
         self.assertEqual([job["labels"] for job in support.jobs_of(result.id)], [["acct-7"], ["acct-7"]])
 
+    def test_full_label_leaves_a_slot_to_another_customer(self) -> None:
+        client.set_limit("celery.outcomes", per_label=1)
+        self.addCleanup(client.set_limit, "celery.outcomes", per_label=0)
+        flood = [block.apply_async(headers={"workmanager_label": "acct-7"}) for _ in range(2)]
+        try:
+            support.wait_for(lambda: runs(flood[0].id))
+            self.ended(double.apply_async([1], headers={"workmanager_label": "acct-8"}).id, "completed")
+            self.assertEqual(runs(flood[1].id), 0)
+        finally:
+            client.cancel([support.jobs_of(result.id)[0] for result in reversed(flood)])
+
     def test_reject_releases_only_with_requeue(self) -> None:
         requeued, dropped = reject_once.delay(True), reject_once.delay(False)
         self.ended(requeued.id, "completed")

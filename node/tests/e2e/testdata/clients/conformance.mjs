@@ -16,6 +16,8 @@ const errors = {
   permanent: () => new Permanent("no such user"),
   retry: () => new Retry("busy", 3600),
   snooze: () => new Snooze(3600),
+  "snooze kind": () => new Snooze(3600, { scope: "kind" }),
+  "snooze kind nonsense": () => new Snooze("soon", { scope: "kind" }),
   "snooze text": () => new Snooze("1h0.5m"),
   "snooze nonsense": () => new Snooze("soon"),
 };

@@ -41,6 +41,8 @@ ERRORS = {
     "permanent": lambda: workmanager.Permanent("no such user"),
     "retry": lambda: workmanager.Retry("busy", after=3600),
     "snooze": lambda: workmanager.Snooze(3600),
+    "snooze kind": lambda: workmanager.Snooze(3600, scope="kind"),
+    "snooze kind nonsense": lambda: workmanager.Snooze("soon", scope="kind"),
     "snooze text": lambda: workmanager.Snooze("1h0.5m"),
     "snooze in group": lambda: BaseExceptionGroup([workmanager.Snooze(0), workmanager.Snooze(3600)]),
     "snooze nonsense": lambda: workmanager.Snooze("soon"),

@@ -123,6 +123,13 @@ async def snooze(context):
 
 
 @task
+async def call_service(seconds):
+    """Take that long to get a 429."""
+    await asyncio.sleep(seconds)
+    raise workmanager.Snooze("1h", scope="kind")
+
+
+@task
 def read_note(key):
     return Note.objects.get(key=key).text
 

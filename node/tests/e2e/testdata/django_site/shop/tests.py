@@ -416,6 +416,25 @@ class ResultTests(TransactionTestCase):
         result = finished(tasks.snooze.enqueue())
         self.assertEqual((result.return_value, result.attempts, result.errors), (3, 3, []))
 
+    def test_queue_has_a_limit_per_label_and_can_be_snoozed(self):
+        def explain(result):
+            return backend.client._json("GET", f"/v1/jobs/{result.id}/explain")
+
+        backend.client.set_limit("django.service", per_label=1)
+        call = tasks.call_service.using(backend="any", queue_name="service")
+        slow, behind = (call.using(label="acct-7").enqueue(TIMEOUT) for _ in range(2))
+        with worker("--backend=any", "service", prefix=WORKER_PREFIX):
+            running(slow)
+            self.assertIn('jobs with the label "acct-7" are running', explain(behind)["text"])
+            backend.client.cancel([behind.id, slow.id])
+
+            refused = [call.enqueue(0) for _ in range(11)]
+            deadline = time.monotonic() + TIMEOUT
+            while "snooze" not in (why := explain(refused[10])):
+                self.assertLess(time.monotonic(), deadline, why)
+                time.sleep(0.02)
+        self.assertEqual(why["snooze"]["job"], refused[9].id)
+
     def test_cancelled_job_has_failed(self):
         result = unserved.enqueue(1)
         backend.client.cancel(result.id)
