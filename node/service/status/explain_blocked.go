@@ -15,7 +15,7 @@ func (r *Reader) explainBlocked(ctx context.Context, e *api.Explanation, v *jobs
 	if stop := r.store.TaskTable.Stops(v.Kind)[v.Owner]; stop != nil {
 		now := r.cfg.Now()
 		e.Snooze, e.WaitSeconds = wire.KindSnoozeOf(stop), max(stop.Until.Sub(now).Seconds(), 0)
-		e.Text = fmt.Sprintf("Waiting: %s has snoozed the %s jobs until %s.", describeSnoozer(e.Snooze), v.Kind, formatFuture(stop.Until, now))
+		e.Text = fmt.Sprintf("Waiting: %s has snoozed the %s jobs until %s.", DescribeSnoozer(e.Snooze), v.Kind, formatFuture(stop.Until, now))
 		addReason(e, "The job keeps its place, and uses no attempt. More workers would not help.")
 		addReason(e, "To continue now: 'workmanager job reschedule --state snoozed --kind %s'.", v.Kind)
 		return true, nil
@@ -55,8 +55,8 @@ func explainKindSnooze(e *api.Explanation, v *jobs.View) {
 	}
 }
 
-// describeSnoozer names the job that has snoozed a kind, and its worker.
-func describeSnoozer(s *api.KindSnooze) string {
+// DescribeSnoozer names the job that has snoozed a kind, and its worker.
+func DescribeSnoozer(s *api.KindSnooze) string {
 	if s.Worker == "" {
 		return "job " + s.Job
 	}

@@ -296,7 +296,7 @@ func describeKind(k *api.KindStatus, isPrivate bool) string {
 	isHeldBack := k.AtLimit || k.Blocked > 0
 	switch {
 	case k.Snooze != nil:
-		text += "; snoozed until " + k.Snooze.Until.UTC().Format(time.TimeOnly) + " UTC by " + describeSnoozer(k.Snooze)
+		text += "; snoozed until " + k.Snooze.Until.UTC().Format(time.TimeOnly) + " UTC by " + DescribeSnoozer(k.Snooze)
 	case isHeldBack && k.Limit != nil:
 		text += "; limited to " + DescribeLimit(k.Limit)
 	case k.AtLimit:

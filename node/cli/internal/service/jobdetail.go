@@ -77,6 +77,8 @@ func openJobDetails(ctx context.Context, cl *client.Client, list []jobs.View) []
 
 func describePosition(e api.Explanation) string {
 	switch {
+	case e.Snooze != nil:
+		return "kind snoozed until " + formatLocalTime(e.Snooze.Until, time.TimeOnly)
 	case e.Position == nil:
 		return ""
 	case e.AtLeast && *e.Position == 0: // only in a fair kind

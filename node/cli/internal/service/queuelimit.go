@@ -23,7 +23,8 @@ func limitCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 		Description: "A limit applies over all workers and both nodes, and survives restarts. In a partition\n" +
 			"each node applies the whole limit, so up to twice as many jobs may run: a concurrency\n" +
 			"of 1 is not a lock.\n\n" +
-			"With --fair, the labels of the kind's jobs take turns within each priority.\n\n" +
+			"With --fair, the labels of the kind's jobs take turns within each priority.\n" +
+			"--per-label implies that. A client's jobs without a label count as one label.\n\n" +
 			"A default applies to each new job whose submit or schedule omits that option.\n\n" +
 			"A flag that is not given keeps its value, and with only --kind the limit is shown.\n" +
 			"Changing a limit requires the operator role.\n\n" +
@@ -31,12 +32,13 @@ func limitCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "kind", Usage: "the kind `NAME`; required", Category: term.GroupKindLimit},
 			&cli.IntFlag{Name: "concurrency", Usage: "run at most `N` jobs at once; 0 removes this limit", DefaultText: "unchanged", Category: term.GroupKindLimit},
+			&cli.IntFlag{Name: "per-label", Usage: "run at most `N` jobs of each label at once; 0 removes this limit", DefaultText: "unchanged", Category: term.GroupKindLimit},
 			&cli.StringFlag{Name: "rate", Usage: "start at most `COUNT/PERIOD` attempts, such as 100/1m; 0 removes this limit", DefaultText: "unchanged", Category: term.GroupKindLimit},
 			&cli.BoolFlag{Name: "fair", Usage: "let labels take turns; --fair=false ends this", DefaultText: "unchanged", Category: term.GroupKindLimit},
 			&cli.StringFlag{Name: "default-retries", Usage: "retry a failed job `N` times; unset removes this default", DefaultText: "unchanged", Category: term.GroupKindLimit},
 			&cli.StringFlag{Name: "default-max-backoff", Usage: "wait at most `DURATION` before a retry; unset removes this default", DefaultText: "unchanged", Category: term.GroupKindLimit},
 			&cli.StringFlag{Name: "default-timeout", Usage: "fail an attempt after `DURATION`; unset removes this default", DefaultText: "unchanged", Category: term.GroupKindLimit},
-			&cli.BoolFlag{Name: "clear", Usage: "remove both limits and --fair, but no default", DisableDefaultText: true, Category: term.GroupKindLimit},
+			&cli.BoolFlag{Name: "clear", Usage: "remove all limits and --fair, but no default", DisableDefaultText: true, Category: term.GroupKindLimit},
 			term.NodeFlag(), term.DocumentFlag(),
 		},
 		Action: term.WithoutArgs(clientAction(ui, private, queueLimit)),
@@ -49,9 +51,11 @@ func queueLimit(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	case kind == "":
 		return term.Usagef("--kind NAME is required: the kind of the jobs to limit")
 	case c.Bool("clear") && setsLimit(c):
-		return term.Usagef("--clear cannot be used with --concurrency, --rate or --fair; to remove one limit, set it to 0")
+		return term.Usagef("--clear cannot be used with --concurrency, --per-label, --rate or --fair; to remove one limit, set it to 0")
 	case c.Int("concurrency") < 0:
 		return term.Usagef("invalid --concurrency %d; give a number such as 4, or 0 to remove this limit", c.Int("concurrency"))
+	case c.Int("per-label") < 0:
+		return term.Usagef("invalid --per-label %d; give a number such as 3, or 0 to remove this limit", c.Int("per-label"))
 	case c.IsSet("rate") && strings.TrimSpace(c.String("rate")) == "":
 		return term.Usagef("--rate is empty; give a rate such as 100/1m, or 0 to remove it")
 	}
@@ -79,16 +83,23 @@ func queueLimit(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		return term.PrintJSON(ui.Stdout, term.Format(c), limit)
 	}
 
-	concurrency := "unlimited"
-	if limit.Concurrency > 0 {
-		concurrency = fmt.Sprint(limit.Concurrency)
-	}
 	fair := "no"
-	if limit.Fair {
+	if limit.Fair || limit.PerLabel > 0 {
 		fair = "yes"
 	}
 	head := []string{"KIND", "CONCURRENCY", "RATE", "FAIR", "DEFAULTS"}
-	return term.PrintTable(ui.Stdout, head, [][]any{{kind, concurrency, cmp.Or(limit.Rate, "unlimited"), fair, describeDefaults(limit)}})
+	return term.PrintTable(ui.Stdout, head, [][]any{{kind, describeConcurrency(limit), cmp.Or(limit.Rate, "unlimited"), fair, describeDefaults(limit)}})
+}
+
+func describeConcurrency(limit api.KindLimit) string {
+	var parts []string
+	if limit.Concurrency > 0 {
+		parts = append(parts, fmt.Sprint(limit.Concurrency))
+	}
+	if limit.PerLabel > 0 {
+		parts = append(parts, fmt.Sprint(limit.PerLabel, " per label"))
+	}
+	return cmp.Or(strings.Join(parts, " and "), "unlimited")
 }
 
 func describeDefaults(limit api.KindLimit) string {
@@ -142,26 +153,31 @@ func parseDefaultFlags(c *cli.Context) (limit api.KindLimit, _ error) {
 
 // setsLimit reports whether a flag sets a field of the limit.
 func setsLimit(c *cli.Context) bool {
-	return c.IsSet("concurrency") || c.IsSet("rate") || c.IsSet("fair")
+	return c.IsSet("concurrency") || c.IsSet("per-label") || c.IsSet("rate") || c.IsSet("fair")
 }
 
 // applyLimitFlags changes the limit of a kind according to the flags, and returns the limit in effect. defaults is the
 // result of parseDefaultFlags.
 func applyLimitFlags(c *cli.Context, cl *client.Client, kind string, defaults api.KindLimit) (api.KindLimit, error) {
-	if c.Bool("clear") {
-		return cl.SetLimit(c.Context, kind, withExplicitConcurrency(defaults))
-	}
-
 	old, err := cl.Limit(c.Context, kind)
-	isChange := setsLimit(c) || defaults != api.KindLimit{}
+	isChange := setsLimit(c) || c.Bool("clear") || defaults != api.KindLimit{}
 	if err != nil || !isChange {
 		return old, err
 	}
 
 	limit := defaults
-	limit.Concurrency = old.Concurrency
-	limit.Rate = old.Rate
-	limit.Fair = old.Fair
+	if !c.Bool("clear") {
+		limit.Concurrency = old.Concurrency
+		limit.Rate = old.Rate
+		limit.Fair = old.Fair
+	}
+
+	// A node of 0.18.0 refuses per_label, so send it only to change it.
+	limit.PerLabel = c.Int("per-label")
+	isGiven := c.Bool("clear") || c.IsSet("per-label")
+	if isGiven && limit.PerLabel == 0 && old.PerLabel > 0 {
+		limit.PerLabel = -1
+	}
 
 	if c.IsSet("concurrency") {
 		limit.Concurrency = c.Int("concurrency")

@@ -124,6 +124,17 @@ func fetchStatusDetails(ctx context.Context, a nodeAnswers, f string) statusDeta
 	return details
 }
 
+// printSnoozes names the job that stops each snoozed kind, unless the forecast does.
+func printSnoozes(stdout io.Writer, s *api.Status) {
+	for _, k := range s.Kinds {
+		if k.Snooze == nil || strings.Contains(s.Forecast.Text+s.Forecast.Reason, k.Snooze.Job) {
+			continue
+		}
+		until := formatLocalTime(k.Snooze.Until, time.TimeOnly)
+		fmt.Fprintf(stdout, "Kind %s is snoozed until %s by %s.\n", k.Kind, until, display.Printable(status.DescribeSnoozer(k.Snooze)))
+	}
+}
+
 // printRetrying prints the number of retrying jobs, if there are any.
 func printRetrying(stdout io.Writer, retrying api.Matched) {
 	if retrying.Jobs == 0 {
@@ -216,6 +227,7 @@ func printStatus(stdout io.Writer, f string, s api.Status, details statusDetails
 	for line := range strings.SplitSeq(formatForecast(s, time.Now()), "\n") {
 		fmt.Fprintln(stdout, display.Printable(line)) // the line may quote an error or the reason for a pause
 	}
+	printSnoozes(stdout, &s)
 	printRetrying(stdout, details.retrying)
 	printFailingSchedules(stdout, s.FailingSchedules)
 	printPauses(stdout, s.Pauses)
@@ -402,18 +414,23 @@ func formatEndTime(now, at time.Time) string {
 	return at.Format(time.DateOnly)
 }
 
-// kindTable returns the KIND table of "status". It has the column DELAYED only if some kind has delayed jobs, and
-// LIMIT only if some kind has a limit or is fair. Delayed jobs are also counted in QUEUED.
+// kindTable returns the KIND table of "status". It has the columns DELAYED and BLOCKED only if some kind has such
+// jobs, which also count in QUEUED, and LIMIT only if some kind has a limit or is fair.
 func kindTable(kinds []api.KindStatus) (head []string, rows [][]any) {
 	head = []string{"PROGRAM KIND", "QUEUED", "RUNNING", "WORKERS", "COMPLETED", "FAILED", "DURATION"}
 	hasDelayed := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Delayed > 0 })
 	if hasDelayed {
 		head = append(head, "DELAYED")
 	}
+	hasBlocked := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Blocked > 0 })
+	if hasBlocked {
+		head = append(head, "BLOCKED")
+	}
 	hasLimit := slices.ContainsFunc(kinds, func(k api.KindStatus) bool { return k.Limit != nil || k.Fair })
 	if hasLimit {
 		head = append(head, "LIMIT")
 	}
+
 	for _, k := range kinds {
 		duration := "-"
 		if k.RunSeconds > 0 {
@@ -422,6 +439,9 @@ func kindTable(kinds []api.KindStatus) (head []string, rows [][]any) {
 		row := []any{k.Kind, k.Queued, k.Leased, k.Workers, k.Completed, k.Failed, duration}
 		if hasDelayed {
 			row = append(row, k.Delayed)
+		}
+		if hasBlocked {
+			row = append(row, k.Blocked)
 		}
 		if hasLimit {
 			limit := status.DescribeLimit(k.Limit)

@@ -243,3 +243,18 @@ func TestPrintStatus_showsRetryingJobsAndFailingSchedules(t *testing.T) {
 		}
 	}
 }
+
+func TestPrintSnoozes_namesTheJobsThatTheForecastOmits(t *testing.T) {
+	s := api.Status{Kinds: []api.KindStatus{
+		{Kind: "chat", Snooze: &api.KindSnooze{Job: "j1", Worker: "w1"}},
+		{Kind: "mail", Snooze: &api.KindSnooze{Job: "j2", Worker: "w2"}},
+		{Kind: "export"},
+	}}
+	s.Forecast.Text = "snoozed by job j1 on worker w1"
+
+	var out strings.Builder
+	printSnoozes(&out, &s)
+	if got := out.String(); !strings.HasPrefix(got, "Kind mail is snoozed until ") || !strings.HasSuffix(got, " by job j2 on worker w2.\n") {
+		t.Errorf("got %q", got)
+	}
+}
