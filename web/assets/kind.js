@@ -8,14 +8,14 @@ import { beginRequest, notify, Pause } from "./actions.js";
 import { Charts } from "./activity.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
-import { breakable, describeLimit, KindStatus, NoWorker } from "./kinds.js";
+import { Blocked, breakable, describeLimit, KindStatus, NoWorker } from "./kinds.js";
 import { Card, Choice, errorText, InputPreview, jobTitle, Problem, text, Tile } from "./parts.js";
 import { Schedules } from "./schedules.js";
 
 /**
  * @typedef {import("./activity.js").DelayedJob} DelayedJob
  * @typedef {{default_retries?: number, default_max_backoff?: string, default_timeout?: number}} Defaults
- * @typedef {{concurrency?: number, rate?: string, fair?: boolean} & Defaults} Limit
+ * @typedef {{concurrency?: number, per_label?: number, rate?: string, fair?: boolean} & Defaults} Limit
  * @typedef {{queued: number, leased: number, failed: number, completed: number, cancelled: number}} Totals
  * @typedef {{kind: string, program?: string, totals: Totals, workers: string[], delayed?: number, retrying?: number, overdue?: number, limit?: Limit}} Kind
  * @typedef {{job: {id: string}, when: string, note?: unknown}} Row
@@ -108,6 +108,7 @@ function changedDefaults(limit, texts) {
 /** @param {{url: string, limit: Limit}} props */
 function LimitForm({ url, limit }) {
   const [concurrency, setConcurrency] = useState(String(limit.concurrency || ""));
+  const [perLabel, setPerLabel] = useState(String(limit.per_label || ""));
   const [rate, setRate] = useState(limit.rate ?? "");
   const [fair, setFair] = useState(Boolean(limit.fair));
   const [defaults, setDefaults] = useState(defaultTexts(limit));
@@ -116,11 +117,14 @@ function LimitForm({ url, limit }) {
   const save = async (e) => {
     e.preventDefault();
     const isLatest = beginRequest();
-    if (!/^\d*$/.test(concurrency.trim())) {
-      setError(`Invalid number of jobs "${concurrency}"; give a whole number, or nothing for no limit.`);
+    const invalid = [concurrency, perLabel].find((typed) => !/^\d*$/.test(typed.trim()));
+    if (invalid) {
+      setError(`Invalid number of jobs "${invalid}"; give a whole number, or nothing for no limit.`);
       return;
     }
-    const wanted = { concurrency: Number(concurrency), rate: rate.trim(), fair: fair || undefined };
+
+    const isPerLabelChanged = Number(perLabel) !== (limit.per_label ?? 0); // a node of 0.18.0 refuses per_label
+    const wanted = { concurrency: Number(concurrency), per_label: isPerLabelChanged ? Number(perLabel) : undefined, rate: rate.trim(), fair: fair || undefined };
     const changes = changedDefaults(limit, defaults);
     try {
       await call("PUT", url, { ...wanted, ...changes });
@@ -132,7 +136,7 @@ function LimitForm({ url, limit }) {
 
     setError("");
     if (Object.keys(changes).length > 0) notify("The limit and the defaults are saved.");
-    else notify(wanted.concurrency || wanted.rate || fair ? "The limit is saved." : "The limit is removed.");
+    else notify(wanted.concurrency || Number(perLabel) || wanted.rate || fair ? "The limit is saved." : "The limit is removed.");
     refresh();
   };
   /** @param {(value: string) => void} set */
@@ -140,11 +144,13 @@ function LimitForm({ url, limit }) {
   return html`<form class="limits" onSubmit=${save}>
     <div><label for="concurrency">Jobs at once</label>
       <input type="text" id="concurrency" inputmode="numeric" placeholder="no limit" autocomplete="off" value=${concurrency} onInput=${onInput(setConcurrency)} /></div>
+    <div><label for="per_label">Jobs per label</label>
+      <input type="text" id="per_label" inputmode="numeric" placeholder="no limit" autocomplete="off" value=${perLabel} onInput=${onInput(setPerLabel)} /></div>
     <div><label for="rate">Starts per period</label>
       <input type="text" id="rate" placeholder="no limit" autocomplete="off" aria-describedby="rate-hint" value=${rate} onInput=${onInput(setRate)} /></div>
     ${defaultFields.map(({ name, label, unset }) => html`<div><label for=${name}>${label}</label>
       <input type="text" id=${name} placeholder=${unset} autocomplete="off" value=${defaults[name]} onInput=${onInput((typed) => setDefaults({ ...defaults, [name]: typed }))} /></div>`)}
-    <label for="fair"><input type="checkbox" id="fair" checked=${fair} onChange=${() => setFair(!fair)} /> Fair: jobs with different labels take turns</label>
+    <label for="fair"><input type="checkbox" id="fair" checked=${fair || Number(perLabel) > 0} disabled=${Number(perLabel) > 0} onChange=${() => setFair(!fair)} /> Fair: jobs with different labels take turns</label>
     <button type="submit" class="primary">Save</button>
   </form>
   <p class="hint" id="rate-hint">Write a rate as 100/1m or 5/s. Limits hold over all workers and both nodes. Defaults apply to new jobs that omit the option.</p>
@@ -157,13 +163,14 @@ function Limits({ k }) {
   const [own, error] = useData(url, 5);
   const isOperator = state.you.role === "operator";
   const limit = describeLimit(k.limit ?? own);
-  const summary = [limit, own?.fair && "fair"].filter(Boolean).join(", ");
+  const isFair = Boolean(own?.fair || own?.per_label);
+  const summary = [limit, isFair && "fair"].filter(Boolean).join(", ");
   const texts = defaultTexts(own ?? {});
   const defaults = defaultFields.filter(({ name }) => texts[name]).map(({ name, label }) => `${label}: ${texts[name]}. `);
   return html`<${Card} id="limits" title="Limits" aside=${isOperator && html`<span class="sub">${summary ? "now " + summary : "none now"}</span>`}>
     <${Problem} error=${error} />
     ${isOperator && own && html`<${LimitForm} key=${JSON.stringify(own)} url=${url} limit=${own} />`}
-    ${!isOperator && html`<p class="empty">${limit ? `Limited to ${limit}.` : "None."} ${own?.fair && "Labels take turns. "}${defaults}An operator sets the limits.</p>`}
+    ${!isOperator && html`<p class="empty">${limit ? `Limited to ${limit}.` : "None."} ${isFair && "Labels take turns. "}${defaults}An operator sets the limits.</p>`}
   <//>`;
 }
 
@@ -219,7 +226,7 @@ export function KindPage({ kind }) {
   return html`<p class="crumb"><a href="#/kinds">← Kinds</a></p>
     <section class="card live" id="kind" aria-label="The kind">
       <div class="split"><div><h2 class="title">${breakable(plain(k.program ?? kind))}</h2><${KindStatus} k=${k} /></div><${Pause} kind=${kind} large /></div>
-      <${NoWorker} k=${k} /><${Problem} error=${error} />
+      <${NoWorker} k=${k} /><${Blocked} k=${k} /><${Problem} error=${error} />
     </section>
     <${Tiles} k=${k} />
     ${kind === hashKind ? html`<${Chart} />` : html`<${Details} k=${k} />`}`;

@@ -1,6 +1,6 @@
 // The list of kinds, and the parts of it that a kind's own page repeats.
 import { html } from "./lib/preact-htm.js";
-import { about, abridgeList, count, lasted, money, plural } from "./format.js";
+import { about, abridgeList, count, lasted, money, plural, shortID, when } from "./format.js";
 import { isPrivate, state } from "./store.js";
 import { jobsURL, kindURL, query, useData } from "./data.js";
 import { Pause, pauseOf } from "./actions.js";
@@ -45,7 +45,10 @@ export function useKinds(interval) {
   return [{ ...list, kinds: kinds.sort(byAttention) }, error];
 }
 
-export const describeLimit = (limit) => [limit?.concurrency && count(limit.concurrency) + " at once", limit?.rate].filter(Boolean).join(" and ");
+export function describeLimit(limit) {
+  const parts = [limit?.concurrency && count(limit.concurrency) + " at once", limit?.per_label && count(limit.per_label) + " per label", limit?.rate];
+  return parts.filter(Boolean).join(" and ");
+}
 
 /** Describes the jobs of a kind that wait for a retry. */
 export const describeRetrying = (k) => `${plural(k.retrying, "job")} retrying after ${plural(k.failed_attempts ?? 0, "failed attempt")}`;
@@ -55,6 +58,7 @@ function statusOf(k) {
   const t = k.totals, pause = pauseOf(k.kind) ?? pauseOf();
   if (k.paused || pause) return [["▲", "warn"], "paused", [pause?.by, pause?.reason].filter(Boolean).join(": ")];
   if (hasNoWorker(k)) return [["▲", "warn"], "no worker"];
+  if (k.snooze) return [["▲", "warn"], "snoozed"];
   if (k.overdue && k.overdue >= t.leased) return [["▲", "warn"], "overdue"];
   if (t.queued + t.leased === (k.delayed ?? 0)) return k.retrying ? [["▲", "warn"], "retrying"] : [["○", "soft"], "idle"];
   if (takesNoWorkers() && !k.workers.length) return [["○", "soft"], "waiting"];
@@ -68,6 +72,7 @@ export function KindStatus({ k }) {
     reason,
     k.workers.length && !isPrivate() && plural(k.workers.length, "worker"),
     k.delayed && count(k.delayed) + " delayed" + (k.retrying ? ` (${describeRetrying(k)})` : ""),
+    k.blocked && count(k.blocked) + " blocked",
     k.overdue && count(k.overdue) + " overdue",
     limit && "limited to " + limit,
     k.cost && money(k.cost * 1000) + " for 1,000 jobs",
@@ -87,6 +92,17 @@ export function NoWorker({ k }) {
   }
   return html`<div class="alone"><p><strong>No worker offers ${k.kind}.</strong> Start <a href="docs/clients#workers">your application's worker</a>,
     or a worker that runs <a href="docs/workers#offer-a-command-over-http">a command of your choice</a> for each job.</p></div>`;
+}
+
+/** Says why due jobs of a kind cannot start: another job has snoozed the kind, or their labels are at the limit. */
+export function Blocked({ k }) {
+  if (k.snooze) {
+    const { job, worker, until } = k.snooze;
+    return html`<div class="alone" id="blocked"><p><strong>Snoozed until ${when(until, true)}</strong> by <a href=${"#/job/" + job} title=${job}>job ${shortID(job)}</a>
+      ${worker && html` on worker <code>${text(worker)}</code>`}. Its client's other ${k.kind} jobs keep their places, and use no attempts.</p></div>`;
+  }
+  if (!k.blocked || !k.limit?.per_label) return null;
+  return html`<p class="hint" id="blocked">${plural(k.blocked, "job")} cannot start: at most ${count(k.limit.per_label)} of each label may run at once.</p>`;
 }
 
 /** Lets a line break between the words of a kind's name. */

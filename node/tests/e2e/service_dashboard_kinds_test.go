@@ -10,6 +10,7 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
+	"workmanager/jobs"
 	"workmanager/node/tests/e2e/harness"
 	"workmanager/web/api"
 )
@@ -127,6 +128,48 @@ func TestDashboard_setsTheDefaultsOfAKind(t *testing.T) {
 	m.login("mara")
 	m.open("#/kind/mail")
 	m.says("#limits", "None. Default retries: 0. Default max backoff: 5m. An operator")
+}
+
+func TestDashboard_saysWhyTheJobsOfAKindAreBlocked(t *testing.T) {
+	m := newTeam(t)
+	for range 3 {
+		m.submitJob("mara", "export", "label=acct-7", "{}")
+	}
+	m.login("operator")
+	m.open("#/kind/export")
+	m.says("#limits", "Jobs per label")
+	m.fill("#per_label", "one"+kb.Enter)
+	m.says("#limits .error", `Invalid number of jobs "one"`)
+	m.fill("#per_label", "1"+kb.Enter)
+	m.says("#limits", "now 1 per label, fair")
+	m.call("operator", "POST", "v1/work/export?worker=w1&lease=1h", "")
+	m.says("#kind", "2 blocked", "2 jobs cannot start: at most 1 of each label")
+
+	m.check("the form is marked", `(document.querySelector("form.limits").dataset.old = "yes", true)`)
+	m.fill("#concurrency", "4"+kb.Enter)
+	m.says("#limits", "now 4 at once and 1 per label")
+	m.holds(time.Minute, `!document.querySelector("form.limits").dataset.old`) // the saved limit has replaced the form
+	m.fill("#per_label", " "+kb.Enter)
+	m.holds(time.Minute, `document.querySelector("#limits .sub").textContent === "now 4 at once" && !document.querySelector("#blocked")`)
+
+	var stopper string
+	for range jobs.MinAskers {
+		stopper = m.submitJob("mara", "chat", "", "{}")
+		m.call("operator", "DELETE", m.lease("chat", "w2")+"?back=true&retry_after=1h&scope=kind", "")
+	}
+	waiting := m.submitJob("mara", "chat", "", "{}")
+	m.login("mara")
+	m.open("#/kind/chat")
+	m.says("#kind", "snoozed", "1 blocked", "Snoozed until", "on worker w2")
+	m.check("the snoozed job is linked", `document.querySelector("#blocked a").hash === "#/job/`+stopper+`"`)
+	m.checkPage(t, "a snoozed kind")
+	m.open("#/job/" + waiting)
+	m.says("#job", "on worker w2 has snoozed the chat jobs")
+
+	m.login("jonas")
+	m.open("#/kind/chat")
+	m.says("#completed-chart", "0 completed")
+	m.lacks("#kind", "noozed", "blocked")
 }
 
 func TestDashboard_retriesGroupsAndSchedules(t *testing.T) {
