@@ -53,10 +53,11 @@ class RecipeTest(unittest.TestCase):
             queue.submit_many(5 * [{"kind": "fetch", "data": f"http://127.0.0.1:{server.server_port}", "retries": 0}])
             wait_until(lambda: queue.count(kind="fetch", state="snoozed")["queued"] == 5)
             self.assertEqual(statuses, [429])
+            self.assertEqual(queue.output(queue.submit("fetch", "data:,elsewhere"), timeout=120), b"elsewhere")
 
-            polite.blocked_until -= 3600
+            polite.blocked_until[f"127.0.0.1:{server.server_port}"] -= 3600
             queue.reschedule(kind="fetch", state="snoozed")
-            wait_until(lambda: queue.count(kind="fetch")["completed"] == 5)
+            wait_until(lambda: queue.count(kind="fetch")["completed"] == 6)
             server.shutdown()
 
     def test_second_last_step_waits_for_the_retried_members(self) -> None:
