@@ -80,7 +80,7 @@ func TestDashboard_buttonsDoWhatTheySay(t *testing.T) {
 		}
 
 		m.open("#/jobs?state=failed&kind=etl")
-		m.tap("Retry 10…", 1)
+		m.click("Retry 10…")
 		m.says("dialog[open]", "Retry 10 jobs?", "Exact error: "+psycopg2)
 		m.tap("Retry 10 jobs", 1)
 		m.says("#notice", "10 jobs queued again.")
@@ -320,24 +320,28 @@ func TestDashboard_stopAllDrainsLateInstances(t *testing.T) {
 			return ""
 		})
 	}
+	confirm := func(button string) { // unlike tap, click cannot miss a button that a new status moves
+		m.t.Helper()
+		m.click(button)
+		m.says("dialog[open]", button)
+		m.click(button)
+	}
 	m.login("operator")
-	m.script(watchRequests)
 	m.script(`window.time = Date.now(); Date.now = () => time`) // the test decides when the page's 30 s end
 	m.open("#/machines")
 
 	// An instance is launched while the question is open.
-	m.tap("Stop all", 1)
+	m.click("Stop all")
 	m.says("dialog[open]", "Stop all 1?")
 	for i := range 48 { // more than the lanes of one instance
 		m.enqueue("mara", fmt.Sprint("iterations=", endless), fmt.Sprint(i))
 	}
 	m.until(fleetTimeout, "#fleet", "2 booting")
 	m.script(missPauseOnce)
-	m.tap("Stop all", 1)
+	m.click("Stop all")
 	awaitDrained(2)
 
-	m.tap("Resume launches", 1)
-	m.tap("Resume launches", 1)
+	confirm("Resume launches")
 	m.says("#notice", "Launches are resumed, so no more workers are drained.")
 
 	// A replacement is being launched when the operator confirms.
@@ -349,8 +353,7 @@ func TestDashboard_stopAllDrainsLateInstances(t *testing.T) {
 		}
 		return ""
 	})
-	m.tap("Stop all", 1)
-	m.tap("Stop all", 1)
+	confirm("Stop all")
 	m.says("#notice", "Keep this tab open")
 	release()
 	awaitDrained(3)

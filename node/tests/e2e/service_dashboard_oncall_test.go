@@ -187,7 +187,7 @@ func TestDashboard_showsAndRunsAFailingSchedule(t *testing.T) {
 	m.says("#job", "schedule run annual", "archive", "mara")
 
 	m.open("#/")
-	m.until(2*time.Minute, "#schedules", "queued") // the first slot
+	m.until(2*time.Minute, `#schedules tr:has([aria-label="Run now: stock"])`, "queued") // the first slot
 	m.failNext("report", "no such table")
 	m.says("#schedules", "1 failing")
 	m.says("#schedules tbody tr", "stock", "failed", "no such table")
