@@ -25,10 +25,13 @@ func TestServe_snoozeAllReleasesThePrefetchedJobs(t *testing.T) {
 		var isRenewed atomic.Bool
 		startServe(t, c, client.ServeOptions{}, func(context.Context, io.Reader, client.Leased) (io.Reader, error) {
 			time.Sleep(time.Millisecond)
-			if calls.Add(1) <= quota || isRenewed.Load() {
+			n := calls.Add(1)
+			if n <= quota || isRenewed.Load() {
 				return nil, nil
 			}
-			time.Sleep(20 * time.Millisecond) // the node gets the earlier completions, which restart its count
+			if n == quota+1 {
+				time.Sleep(20 * time.Millisecond) // the node gets the earlier completions, which restart its count
+			}
 			return nil, fmt.Errorf("429: %w", client.SnoozeAll(time.Minute))
 		})
 
