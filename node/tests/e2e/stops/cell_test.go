@@ -23,7 +23,7 @@ import (
 )
 
 // patience bounds each wait, on a busy machine.
-const patience = time.Minute
+const patience = 2 * time.Minute
 
 // A cell is one sort of worker that meets one event, with a node of its own.
 type cell struct {

@@ -30,6 +30,7 @@ type event struct {
 }
 
 var events = []event{
+	{"outage", outageEndsNoJob}, // first, since it takes longest
 	{"stop", stopLetsJobsFinish},
 	{"end of the grace", endOfGraceDiscardsTheResult},
 	{"job ignores the stop", jobIsReleasedOnceItHasEnded},
@@ -40,19 +41,30 @@ var events = []event{
 	{"new version", newVersionEndsNoJobAndAddsNoSlots},
 }
 
+// activeCells is a semaphore that bounds the load on the machine.
+var activeCells = make(chan struct{}, 6)
+
+// pauseInactive lets another cell run during a long pause.
+func pauseInactive(d time.Duration) {
+	<-activeCells
+	harness.Pause(d)
+	activeCells <- struct{}{}
+}
+
 // Guarantee: lost-workers, restarts.
 func TestContract_holdsForEachSortAndEvent(t *testing.T) {
 	tier.Long(t)
 
-	// The cells mostly wait, so all sorts run at once, whatever -parallel says. The outage runs beside the other events.
+	// The cells mostly wait, so they run concurrently, whatever -parallel says.
 	var all sync.WaitGroup
-	for _, s := range sorts {
-		all.Go(func() { runCell(t, s, event{"outage", outageEndsNoJob}) })
-		all.Go(func() {
-			for _, e := range events {
+	for _, e := range events {
+		for _, s := range sorts {
+			activeCells <- struct{}{}
+			all.Go(func() {
+				defer func() { <-activeCells }()
 				runCell(t, s, e)
-			}
-		})
+			})
+		}
 	}
 	all.Wait()
 }
@@ -227,7 +239,7 @@ func outageEndsNoJob(c *cell) {
 	} else {
 		c.node.Kill()
 		c.first("a").end(whole)
-		harness.Pause(outage)
+		pauseInactive(outage)
 		c.startNode()
 	}
 
