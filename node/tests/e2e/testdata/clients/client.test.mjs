@@ -15,6 +15,12 @@ import { isBatch, node, startProxy, startWorker, times } from "./client_helpers.
 
 const direct = new Client({ warn() {} });
 
+/** Returns the API's filters, except error_text, which the clients do not offer. */
+async function apiFilters() {
+  const { components } = await (await fetch(`${node}/openapi.json`)).json();
+  return Object.keys(components.schemas.JobFilter.properties).filter((param) => param !== "error_text");
+}
+
 /** Returns the client's name for a filter of the API. */
 const filterName = (param) => (param === "q" ? "search" : param.replace(/_(.)/g, (_, letter) => letter.toUpperCase()));
 
@@ -474,8 +480,7 @@ describe("the JavaScript client", { concurrency: 4, timeout: 480_000 }, () => {
   });
 
   test("a filter's field beside given jobs is refused", async () => {
-    const { components } = await (await fetch(`${node}/openapi.json`)).json();
-    const names = Object.keys(components.schemas.JobFilter.properties).map(filterName);
+    const names = (await apiFilters()).map(filterName);
 
     for (const queue of [direct, new FakeClient()]) {
       const job = await queue.submit("conditional", "", { delay: "1h" });
@@ -493,9 +498,8 @@ describe("the JavaScript client", { concurrency: 4, timeout: 480_000 }, () => {
   });
 
   test("every filter of the API is sent", async (t) => {
-    const { components } = await (await fetch(`${node}/openapi.json`)).json();
     const { queue, requests } = await startProxy(t, { intercept: (_, response) => response.writeHead(422).end() });
-    for (const param of Object.keys(components.schemas.JobFilter.properties)) {
+    for (const param of await apiFilters()) {
       await assert.rejects(queue.jobs({ [filterName(param)]: "a" }).next(), { status: 422 });
       assert.equal(requests.at(-1).url, `/v1/jobs?${param}=a&order=oldest`);
     }

@@ -942,7 +942,7 @@ class FilterTest(NodeTest):
     def test_filters_are_those_of_the_api(self):
         schema = self.client._json("GET", "/openapi.json")["components"]["schemas"]["JobFilter"]
         params = workmanager._filter_params(dict.fromkeys(workmanager.Filter.__annotations__, "a"))
-        self.assertEqual(params.keys(), schema["properties"].keys())
+        self.assertEqual(params.keys(), schema["properties"].keys() - {"error_text"})  # the clients do not offer it
 
     def test_each_page_must_confirm_a_new_filter(self):
         pages = [
