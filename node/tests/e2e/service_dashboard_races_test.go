@@ -22,8 +22,8 @@ import (
 // These tests check that the dashboard acts on what it shows, however fast the user and however slow a response.
 
 // watchRequests wraps fetch. The page's variable pending counts the open requests. While holding is a pattern, the
-// responses to the matching "METHOD URL" wait in held.
-const watchRequests = `{
+// responses to the matching "METHOD URL" wait in held. A page that has only changed its fragment keeps its count.
+const watchRequests = `if (!("pending" in window)) {
 	const plainFetch = fetch;
 	Object.assign(window, { pending: 0, holding: null, held: [] });
 	window.fetch = async (url, options) => {
