@@ -94,7 +94,7 @@ func (w *leaseWriter) renew(limits jobs.KindLimits, ticket, worker string, ttl t
 
 // defaultRenewal returns the longest of a lease's current duration, its original duration and jobs.DefaultTaskLease.
 func (w *leaseWriter) defaultRenewal(l *leasedJob) time.Duration {
-	var current, original time.Duration
+	var current time.Duration
 	if l.task.Phase == jobs.Leased { // otherwise Period is a retry delay
 		current = l.task.Period
 	}
@@ -103,8 +103,5 @@ func (w *leaseWriter) defaultRenewal(l *leasedJob) time.Duration {
 		// Drop that second and round up, or the lease would drift as a worker alternates between the nodes.
 		current = (current - time.Nanosecond).Truncate(time.Second)
 	}
-	if l.ticket.terms != nil {
-		original = l.ticket.terms.period
-	}
-	return min(max(current, original, jobs.DefaultTaskLease), jobs.MaxTaskLease)
+	return min(max(current, l.ticket.terms.period, jobs.DefaultTaskLease), jobs.MaxTaskLease)
 }

@@ -19,14 +19,13 @@ import (
 // from a worker that once held the job. Tickets survive a restart. The nodes of a pair exchange keys, so
 // either node accepts a ticket.
 //
-// A ticket consists of the job ID, the attempt number, the terms, and an HMAC of these. A short ticket has
-// no terms. Only 0.17.0 issues those, while it does not know its peer's protocol.
+// A ticket consists of the job ID, the attempt number, the terms, and an HMAC of these.
 type ticket struct {
 	id             jobs.ID
-	attempt        int          // not unique: during a partition, both nodes can lease the job
-	terms          *ticketTerms // nil for a short ticket
-	tag            uint32       // the start of the HMAC; see jobs.Task.VoidTickets
-	isSignedByPeer bool         // the ticket was signed with a key other than this node's
+	attempt        int // not unique: during a partition, both nodes can lease the job
+	terms          ticketTerms
+	tag            uint32 // the start of the HMAC; see jobs.Task.VoidTickets
+	isSignedByPeer bool   // the ticket was signed with a key other than this node's
 }
 
 // asStart returns the value of jobs.Task.Started that names t.
@@ -89,7 +88,7 @@ type TicketPeer interface {
 	Skew() time.Duration
 }
 
-// startOf returns when the lease of a ticket with terms began, by this node's clock.
+// startOf returns when the lease of a ticket began, by this node's clock.
 func (s *Leases) startOf(t *ticket) time.Time {
 	if p := s.opt.TicketPeer; p != nil && t.isSignedByPeer {
 		return t.terms.start.Add(-p.Skew())
@@ -99,7 +98,9 @@ func (s *Leases) startOf(t *ticket) time.Time {
 
 // issueTicket returns the ticket of the lease that t has just been given.
 func (w *leaseWriter) issueTicket(j *jobs.Job, t *jobs.Task) string {
-	b := appendTicketPrefix(make([]byte, 0, ticketPrefixBytes+ticketTermsBytes+ticketSumBytes), j.ID, t.Attempt)
+	b := make([]byte, 0, ticketPrefixBytes+ticketTermsBytes+ticketSumBytes)
+	b = append(b, j.ID[:]...)
+	b = binary.BigEndian.AppendUint32(b, uint32(t.Attempt))
 	b = append(b, j.V1[:8]...)
 	b = binary.BigEndian.AppendUint32(b, j.Retries)
 	b = binary.BigEndian.AppendUint64(b, uint64(micros(t.Since)))
@@ -111,10 +112,6 @@ func (w *leaseWriter) issueTicket(j *jobs.Job, t *jobs.Task) string {
 	b = append(b, enforce)
 
 	return base64.RawURLEncoding.EncodeToString(append(b, w.tickets.sign(b)...))
-}
-
-func appendTicketPrefix(b []byte, id jobs.ID, attempt int) []byte {
-	return binary.BigEndian.AppendUint32(append(b, id[:]...), uint32(attempt))
 }
 
 func ticketSum(key, signed []byte) []byte {
@@ -138,38 +135,29 @@ func (s *Leases) sign(text []byte) []byte {
 
 func tagOf(sum []byte) uint32 { return binary.BigEndian.Uint32(sum) }
 
-// voidShortTickets returns the initial task for a job whose action was replaced by a merge; dropped is the
-// old task. A short ticket does not identify its action, so those that this node issued become void.
-func (s *Leases) voidShortTickets(id jobs.ID, dropped *jobs.Task) (t jobs.Task) {
-	for attempt := max(dropped.Attempt-jobs.MaxTries, 0) + 1; attempt <= dropped.Attempt; attempt++ {
-		t = t.VoidTicket(tagOf(s.sign(appendTicketPrefix(nil, id, attempt))))
-	}
-	return t
-}
-
 // parseTicket verifies and decodes a ticket.
 func (s *Leases) parseTicket(text string) (ticket, error) {
+	const size = ticketPrefixBytes + ticketTermsBytes
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	size := len(b) - ticketSumBytes
-	hasValidSize := size == ticketPrefixBytes || size == ticketPrefixBytes+ticketTermsBytes
-	if err != nil || !hasValidSize || strings.ContainsAny(text, "\r\n") {
+	if err != nil || len(b) != size+ticketSumBytes || strings.ContainsAny(text, "\r\n") {
 		return ticket{}, errNoLease()
 	}
+
 	signed, sum := b[:size], b[size:]
 	isOwn := hmac.Equal(s.sign(signed), sum)
 	isSignedWith := func(key []byte) bool { return hmac.Equal(ticketSum(key, signed), sum) }
 	if !isOwn && !slices.ContainsFunc(s.TicketKeys()[1:], isSignedWith) {
 		return ticket{}, errNoLease()
 	}
+
 	t := ticket{id: jobs.ID(b[:16]), attempt: int(binary.BigEndian.Uint32(b[16:])), tag: tagOf(sum), isSignedByPeer: !isOwn}
-	if terms := signed[ticketPrefixBytes:]; len(terms) > 0 {
-		t.terms = &ticketTerms{
-			action:         terms[:8],
-			retries:        binary.BigEndian.Uint32(terms[8:]),
-			start:          fromMicros(int64(binary.BigEndian.Uint64(terms[12:]))),
-			period:         time.Duration(binary.BigEndian.Uint32(terms[20:])) * time.Millisecond,
-			enforceTimeout: terms[24] == 1,
-		}
+	terms := signed[ticketPrefixBytes:]
+	t.terms = ticketTerms{
+		action:         terms[:8],
+		retries:        binary.BigEndian.Uint32(terms[8:]),
+		start:          fromMicros(int64(binary.BigEndian.Uint64(terms[12:]))),
+		period:         time.Duration(binary.BigEndian.Uint32(terms[20:])) * time.Millisecond,
+		enforceTimeout: terms[24] == 1,
 	}
 	return t, nil
 }

@@ -108,9 +108,6 @@ func (s *Leases) checkLate(t *ticket, j *jobs.Job, task *jobs.Task) error {
 // compareAction compares the hash of the ticket's action with that of the job's action. If two rows of a job have
 // different actions, jobs.Merge keeps the one with the smaller hash.
 func (t *ticket) compareAction(j *jobs.Job) int {
-	if t.terms == nil {
-		return 0
-	}
 	return bytes.Compare(t.terms.action, j.V1[:len(t.terms.action)])
 }
 
@@ -120,7 +117,7 @@ func (t *ticket) isAheadOf(j *jobs.Job) bool {
 	if order := t.compareAction(j); order != 0 {
 		return order < 0 || j.Missing
 	}
-	return j.Rank == jobs.Failed && t.terms != nil && t.terms.retries > j.Retries
+	return j.Rank == jobs.Failed && t.terms.retries > j.Retries
 }
 
 // IsAheadOf reports whether a valid ticket may be for a row that will replace j.
@@ -133,11 +130,8 @@ func (s *Leases) IsAheadOf(text string, j *jobs.Job) bool {
 // replicated. The attempt keeps its start and its timeout.
 func (s *Leases) adopt(t *ticket, task jobs.Task) jobs.Task {
 	now := s.LeaseTime()
-	terms := ticketTerms{start: now, period: jobs.DefaultTaskLease}
-	if t.terms != nil {
-		terms = *t.terms
-		terms.start = s.startOf(t)
-	}
+	terms := t.terms
+	terms.start = s.startOf(t)
 	if terms.start.After(now) {
 		terms.start = now
 	}

@@ -204,7 +204,7 @@ func (w *mergeWriter) applyVersion(old row, current *jobs.Row, in jobs.Row, a jo
 		return err
 	}
 	if old.job.V1 != r.job.V1 { // the merge replaced the action, so the old action's attempts and refusals no longer apply
-		t.Task = w.tickets.voidShortTickets(old.job.ID, &t.Task)
+		t.Task = jobs.Task{}
 		w.tickets.refusals.remove(old.job.ID)
 	}
 
