@@ -217,7 +217,6 @@ func (t *rolloutTracker) endBlocked(in *Input, d *Decision, leads, isThrottled b
 
 // share adds to out the rollouts that are awaited here and, if this node leads, the states of all.
 func (t *rolloutTracker) share(now time.Time, out *sharedState, leads bool) {
-	out.HasRollouts = true
 	out.Rollouts = map[string]Rollout{}
 	for key, r := range inOrder(t.byKey) {
 		if r.State == RolloutWaiting && now.Sub(r.requestedLocallyAt) < rolloutTTL {

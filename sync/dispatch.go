@@ -30,8 +30,7 @@ type Dispatcher interface {
 type Dispatch struct {
 	TicketKeys [][]byte           `json:"ticket_keys"`
 	Workers    []jobs.WorkerOffer `json:"workers,omitempty"`
-	Room       int64              `json:"room"`                 // free space for blobs, in bytes
-	TakesRuns  bool               `json:"takes_runs,omitempty"` // always true; without it, 0.17.0 does not call ExchangeRuns
+	Room       int64              `json:"room"` // free space for blobs, in bytes
 
 	// WorkersVersion is the version of the sender's list of workers. KnownVersion is the version of the receiver's list
 	// that the sender already has. OmitsWorkers means that Workers is left out because the receiver has WorkersVersion.

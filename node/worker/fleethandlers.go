@@ -162,7 +162,6 @@ func (f *fleetHandlers) apply(assignments []api.HandlerProgram, start func(api.H
 		assignment.Credential = p.credential
 		f.programs[name] = p
 		p.setNewest(assignment, start)
-		p.newest.ID = cmp.Or(p.newest.ID, assignment.ID)
 		p.newest.configure(p.credential)
 		p.serving.configure(p.credential)
 	}
@@ -186,8 +185,7 @@ func (f *fleetHandlers) drainRemoved() {
 	}
 }
 
-// compareAssignments sorts oldest first. An assignment with an ID sorts after the same one from a node of an earlier
-// release, which has none.
+// compareAssignments sorts oldest first.
 func compareAssignments(a, b api.HandlerProgram) int {
 	return cmp.Or(a.AddedAt.Compare(b.AddedAt), cmp.Compare(a.ID, b.ID))
 }

@@ -37,7 +37,7 @@ const (
 // handlerVersion runs one version of a handler program. It is safe for concurrent use. The methods matches, stop and
 // configure accept a nil receiver.
 type handlerVersion struct {
-	api.Program // Program.ID may be set after creation; only the goroutine of fleetHandlers.run uses it
+	api.Program
 
 	fleet *fleetHandlers
 	log   *slog.Logger
@@ -68,13 +68,7 @@ func newHandlerVersion(f *fleetHandlers, assignment api.HandlerProgram) *handler
 // matches reports whether v is the version that assignment names. The version number alone is not enough, because the
 // number of a removed version can be reused.
 func (v *handlerVersion) matches(assignment api.HandlerProgram) bool {
-	if v == nil {
-		return false
-	}
-	if v.ID != "" && assignment.ID != "" {
-		return v.ID == assignment.ID
-	}
-	return v.Kind == assignment.Kind && v.AddedAt.Equal(assignment.AddedAt) // a node of an earlier release sends no ID
+	return v != nil && v.ID == assignment.ID
 }
 
 // stop lets v finish its running jobs. Jobs that v has leased but not started are released, which costs them no attempt.

@@ -241,7 +241,7 @@ func (d *Dispatcher) Exchange(ctx context.Context, theirs peersync.Dispatch) (pe
 // localReport returns this node's free space, workers and TicketKeys, the keys that sign leases.
 func (d *Dispatcher) localReport() (peersync.Dispatch, error) {
 	room, err := d.blobs.Room()
-	ours := peersync.Dispatch{TicketKeys: d.leases.TicketKeys(), Room: room, TakesRuns: true, Starts: d.limiters.startHistories()}
+	ours := peersync.Dispatch{TicketKeys: d.leases.TicketKeys(), Room: room, Starts: d.limiters.startHistories()}
 	theirs, _ := d.peer.lastReport()
 	ours.KnownVersion = theirs.WorkersVersion
 	ours.WorkersVersion, ours.Workers = d.workers.exportOffers(theirs.KnownVersion)

@@ -380,14 +380,11 @@ func (l *problemList) checkFleet(s *api.Status) {
 	}
 
 	for _, u := range s.Unconfined {
-		where, hint := jobs.Plural(u.Workers, "worker"), command.SandboxHint(u.Cause)
-		if u.Fleet {
-			where = "the workers of --fleet process"
-		}
-		p := l.add("unconfined", hint+"; then restart those workers, or the node that runs the fleet", "registered programs have no sandbox on %s", where)
+		hint := command.SandboxHint(u.Cause)
+		p := l.add("unconfined", hint+"; then restart those workers, or the node that runs the fleet", "registered programs have no sandbox on the workers of --fleet process")
 		if u.Cause != api.CauseOther {
 			p.Text += ": sysctl " + u.Cause + " forbids user namespaces"
 		}
-		p.Key, p.Brief = fmt.Sprint(u.Cause, u.Fleet), p.Text+" ("+hint+")"
+		p.Key, p.Brief = u.Cause, p.Text+" ("+hint+")"
 	}
 }

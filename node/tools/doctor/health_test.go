@@ -62,8 +62,8 @@ func TestCheckHealth(t *testing.T) {
 			s.Stranded = []api.Stranded{{Jobs: 2, Cause: "a blocked version", Program: "app@1", Advice: "Add another."}}
 		}, 1, HealthWarning, "2 due jobs without a worker, and the fleet launches none because of a blocked version, app@1 (Add another.)"},
 		"unconfined": {func(s *api.Status) {
-			s.Unconfined = []api.Unconfined{{Cause: "kernel.apparmor_restrict_unprivileged_userns", Workers: 2}}
-		}, 1, HealthWarning, "no sandbox on 2 workers: sysctl kernel.apparmor_restrict_unprivileged_userns"},
+			s.Unconfined = []api.Unconfined{{Cause: "kernel.apparmor_restrict_unprivileged_userns", Fleet: true}}
+		}, 1, HealthWarning, "no sandbox on the workers of --fleet process: sysctl kernel.apparmor_restrict_unprivileged_userns"},
 		"authority":      {func(s *api.Status) { s.Certificate = &api.CertificateStatus{DaysLeft: 2, CADaysLeft: 2} }, 1, HealthCritical, "a certificate expires in 2 days"},
 		"blobs":          {func(s *api.Status) { s.Content = &api.ContentStatus{LostJobs: 1} }, 1, HealthCritical, "1 job lost an input or output"},
 		"outputs":        {func(s *api.Status) { s.AllKinds.RefusedOutputs = 1 }, 1, HealthWarning, "no space for the output of 1 job"},

@@ -123,7 +123,7 @@ func TestProblems_verdictOfEachInterface(t *testing.T) {
 		{"failing kinds of others", `"failing_kinds":[{},{}]`, "kind_failing", "OK", "WARNING status dashboard"},
 		{"hung jobs", `"hung_jobs":2,"hung_kinds":["mail"]`, "hung", "OK", "WARNING status dashboard"},
 		{"set aside", `"all_kinds":{"set_aside":1,"set_aside_names":["web-3"]}`, "set_aside", "WARNING status dashboard", same},
-		{"no sandbox", `"unconfined":[{"cause":"other","workers":1}]`, "unconfined", "WARNING warn:sandbox", same},
+		{"no sandbox", `"unconfined":[{"cause":"other","fleet":true}]`, "unconfined", "WARNING warn:sandbox", same},
 	} {
 		var s api.Status
 		jobstest.Check(t, json.Unmarshal([]byte(healthy), &s))

@@ -137,13 +137,7 @@ func findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, int
 	case len(l.Jobs) == 0:
 		return jobs.ID{}, 0, term.Usagef("%q is not a job ID, and %w; 'workmanager job ls --search TEXT' searches by prefix%s", jobs.Clip(name), errUnknownName, reasonSuffix(l.Apart))
 	}
-
-	// A node of 0.17.0 also lists the names that differ in case.
-	n := totals.Of("")
-	if exact := slices.DeleteFunc(slices.Clone(l.Jobs), func(v jobs.View) bool { return v.Task == nil || v.Task.Name != name }); len(exact) > 0 {
-		n, l.Jobs = n-int64(len(l.Jobs)-len(exact)), exact
-	}
-	return l.Jobs[0].ID, n, nil
+	return l.Jobs[0].ID, totals.Of(""), nil
 }
 
 // readJobs resolves the arguments to job IDs; "-" reads whole IDs from stdin. White space and commas
