@@ -58,8 +58,6 @@ type Config struct {
 	State string // the directory of the journals
 	// TempDir holds the outputs that wait to be stored or printed; "" means State.
 	TempDir string
-	// CheckInactive, unless nil, returns a *journal.BusyError if a process of an earlier release has the run open.
-	CheckInactive func(state, run string) error
 	// DropsHistory deletes the records of a finished run, unless Key is set.
 	DropsHistory bool
 	Worker       string // the name of this process in attempts and leases

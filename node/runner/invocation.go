@@ -86,12 +86,6 @@ func (inv *invocation) beginExclusive() error {
 
 // read opens the journal of a run.
 func (inv *invocation) read(run string) (err error) {
-	if inv.cfg.CheckInactive != nil {
-		if err := inv.cfg.CheckInactive(inv.cfg.State, run); err != nil {
-			return err
-		}
-	}
-
 	inv.ledger.scope = run
 	if inv.cfg.Key != "" && inv.node == nil {
 		inv.ledger.scope = journal.KeyScope(tagHash(inv.runName("")))

@@ -120,7 +120,7 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			kill -9 $!; wait $! || touch free
 			$NEW run a b c -- ./job {}`,
 			stdout: "a b c", starts: "a,b,c,c"},
-		"active": {script: `
+		"active": {only: withResults, script: `
 			touch hang
 			$OLD run a b c -- ./job {} >printed &
 			await c log

@@ -138,7 +138,7 @@ func runParallel(c *cli.Context, ui *term.Terminal, hangup *term.Hangup, opts *p
 	cfg.Drain = drainOnHangup(hangup, view)
 	cfg.Executor.ExtraFiles = command.InheritedFiles()
 	cfg.Executor.Prepare()
-	cfg.DropsHistory, cfg.CheckInactive = dropsHistory(), legacy.CheckInactive
+	cfg.DropsHistory = dropsHistory()
 	if err := legacy.Import(c.Context, cfg.State, "", view.Notice); err != nil && c.Context.Err() == nil {
 		view.Notice("warning: --resume cannot continue a run of an earlier release: " + err.Error())
 	}

@@ -101,7 +101,7 @@ func runAction(c *cli.Context, ui *term.Terminal) error {
 	if !cfg.Elsewhere {
 		cfg.Executor.Prepare()
 	}
-	cfg.DropsHistory, cfg.CheckInactive = dropsHistory(), legacy.CheckInactive
+	cfg.DropsHistory = dropsHistory()
 	if err := legacy.Import(c.Context, cfg.State, cfg.Key, func(text string) { printNotice(c, ui, text) }); err != nil {
 		return err
 	}

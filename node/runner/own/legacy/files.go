@@ -6,9 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"workmanager/jobs/lib/durable"
@@ -41,49 +39,26 @@ func listNameFiles(state string) (paths []string) {
 }
 
 // lockNameFiles opens and locks the name files of the inactive runs. The caller closes them, also after an error.
-func lockNameFiles(state string) (files []*os.File, hasActive bool, _ error) {
+func lockNameFiles(state string) (files []*os.File, _ error) {
 	for _, path := range listNameFiles(state) {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // the run has just finished
 		case err != nil:
-			return files, hasActive, err
+			return files, err
 		case tryLock(f):
 			files = append(files, f)
 		default:
-			hasActive = true
 			_ = f.Close() // the file was not used
 		}
 	}
-	return files, hasActive, nil
-}
-
-// CheckInactive returns a *journal.BusyError if a process of an earlier release has a run open. It must follow
-// Import, which leaves only such runs.
-func CheckInactive(state, run string) error {
-	path := filepath.Join(state, run)
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	_, pid := readName(f)
-	// The name file has the ID of the run's first process. Prefer the process that now holds the lock on the journal.
-	if log, err := os.Open(path + suffix); err == nil {
-		defer log.Close()
-		lock := syscall.Flock_t{Type: syscall.F_WRLCK}
-		if syscall.FcntlFlock(log.Fd(), syscall.F_GETLK, &lock) == nil && lock.Type != syscall.F_UNLCK {
-			pid = int(lock.Pid)
-		}
-	}
-	host, _ := os.Hostname() // only for the message
-	return &journal.BusyError{Holder: &journal.Invocation{Host: host, PID: pid}}
+	return files, nil
 }
 
 // readRuns reads the runs of the name files that still exist and have a name.
 func readRuns(files []*os.File) (runs []*oldRun, _ error) {
 	for _, f := range files {
-		name, _ := readName(f)
+		name := readName(f)
 		if name == "" || !isLinked(f) {
 			continue
 		}
@@ -104,15 +79,14 @@ func readRuns(files []*os.File) (runs []*oldRun, _ error) {
 	return runs, nil
 }
 
-// readName returns the contents of a name file. The name is "" if the file is empty or damaged.
-func readName(f *os.File) (name string, pid int) {
+// readName returns the name in a name file, or "" if the file is empty or damaged.
+func readName(f *os.File) string {
 	text, _ := io.ReadAll(io.NewSectionReader(f, 0, 100)) // an unreadable name is a missing name
-	name, rest, isWhole := strings.Cut(string(text), " ")
-	pid, _ = strconv.Atoi(strings.TrimSpace(rest)) // only for a message
+	name, _, isWhole := strings.Cut(string(text), " ")    // a process ID follows
 	if !isWhole || len(name) != nameLength {
-		return "", pid
+		return ""
 	}
-	return name, pid
+	return name
 }
 
 // isLinked reports whether f is still the file at its path.

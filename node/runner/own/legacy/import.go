@@ -54,7 +54,7 @@ func importAll(ctx context.Context, state, key string, notice func(string)) erro
 		return err
 	}
 	defer lock.Close()
-	files, hasActive, err := lockNameFiles(state)
+	files, err := lockNameFiles(state)
 	defer func() {
 		for _, f := range files {
 			_ = f.Close() // the files were only read
@@ -63,12 +63,8 @@ func importAll(ctx context.Context, state, key string, notice func(string)) erro
 	if err != nil {
 		return err
 	}
-	// An active process of an earlier release may be stopped, or own the directory on another host. So the scan of the
-	// database is put off until that process ends. Only a run with --key needs the scan now.
 	hasChanges := private.HasReleaseChanges(state)
-	canWait := hasActive && key == ""
-	isScanDue := hasChanges && !canWait
-	if len(files) == 0 && !isScanDue && !isKeyPending(state, key) {
+	if len(files) == 0 && !hasChanges && !isKeyPending(state, key) {
 		return nil
 	}
 

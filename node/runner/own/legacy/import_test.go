@@ -191,10 +191,8 @@ func TestImport_leavesAnActiveRun(t *testing.T) {
 	if j := importAndOpen(t, state, ""); !j.Past().Began.IsZero() {
 		t.Error("the run was imported")
 	}
-	if err := CheckInactive(state, runID); err == nil || !strings.Contains(err.Error(), "already active in process 4242;") {
-		t.Errorf("got %v", err)
-	}
 	jobstest.Check(t, f.Close())
-	importAndOpen(t, state, "")
-	jobstest.Check(t, CheckInactive(state, runID))
+	if j := importAndOpen(t, state, ""); j.Past().Began.IsZero() {
+		t.Error("the run was not imported after its end")
+	}
 }
