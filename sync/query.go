@@ -1,6 +1,7 @@
 package sync
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -44,6 +45,50 @@ func (queryCall) MaxBody() int64 { return 8 << 20 }
 // peer's release lacks the topic, or has jobs.CodeUnavailable.
 func (cl *client) Query(ctx context.Context, topic, arg string) (io.ReadCloser, error) {
 	return cl.query(ctx, topic, arg, func() bool { return false })
+}
+
+// QueryJSON is Query for a topic that JSONHandler serves. A string is sent as it is, and any other argument as JSON.
+func QueryJSON[Out any](ctx context.Context, e *Engine, topic string, in any) (out Out, _ error) {
+	arg, isText := in.(string)
+	if !isText {
+		text, err := json.Marshal(in)
+		if err != nil {
+			return out, err
+		}
+		arg = string(text)
+	}
+
+	body, err := e.Query(ctx, topic, arg)
+	if err != nil {
+		return out, err
+	}
+	defer body.Close() //nolint:errcheck // read-only
+
+	reply, err := io.ReadAll(io.LimitReader(body, maxReply)) // to its end, so that the connection is reused
+	if err != nil {
+		return out, jobs.Errorf(jobs.CodeUnavailable, "cannot read the peer's response: %v", err).Retry(time.Second)
+	}
+	err = json.Unmarshal(reply, &out)
+	return out, err
+}
+
+// JSONHandler returns a handler for the queries of QueryJSON.
+func JSONHandler[In, Out any](serve func(context.Context, In) (Out, error)) QueryHandler {
+	return func(ctx context.Context, arg string) (io.ReadCloser, error) {
+		var in In
+		if text, isText := any(&in).(*string); isText {
+			*text = arg
+		} else if err := json.Unmarshal([]byte(arg), &in); err != nil {
+			return nil, jobs.Errorf(jobs.CodeMalformed, "invalid query %q: %v", jobs.Clip(arg), err)
+		}
+
+		out, err := serve(ctx, in)
+		if err != nil {
+			return nil, err
+		}
+		reply, err := json.Marshal(out)
+		return io.NopCloser(bytes.NewReader(reply)), err
+	}
 }
 
 // SlowQuery is Query without a timeout for as long as the peer is connected.

@@ -1,14 +1,11 @@
 package browse
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -16,6 +13,7 @@ import (
 	"workmanager/jobs/rights"
 	"workmanager/jobs/store"
 	"workmanager/node/service/hashjobs"
+	peersync "workmanager/sync"
 	"workmanager/web/api"
 )
 
@@ -485,27 +483,14 @@ func (b *Browser) Action(ctx context.Context, id string) (api.Action, error) {
 		return a, nil
 	}
 
-	body, err := b.Commit.Pair.Query(ctx, actionTopic, jobs.Clip(id))
+	a, err = peersync.QueryJSON[api.Action](ctx, b.Commit.Pair, actionTopic, jobs.Clip(id))
 	if jobs.CodeOf(err) == jobs.CodeNotFound {
 		return a, errNoAction
-	}
-	if err == nil {
-		defer body.Close() //nolint:errcheck // read-only
-		err = json.NewDecoder(body).Decode(&a)
 	}
 	if err != nil {
 		return a, jobs.Errorf(jobs.CodeUnavailable, "the action may be running at the peer: %v", err)
 	}
 	return a, nil
-}
-
-func (b *Browser) serveAction(ctx context.Context, id string) (io.ReadCloser, error) {
-	a, err := b.localAction(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	text, err := json.Marshal(a)
-	return io.NopCloser(bytes.NewReader(text)), err
 }
 
 func (b *Browser) localAction(ctx context.Context, id string) (api.Action, error) {

@@ -66,7 +66,11 @@ func New(cfg Config) *Browser {
 
 // Queries returns the handlers of the peer's queries, by topic.
 func (b *Browser) Queries() map[string]peersync.QueryHandler {
-	return map[string]peersync.QueryHandler{actionTopic: b.serveAction, logTopic: b.serveLog, textTopic: b.serveTexts}
+	return map[string]peersync.QueryHandler{
+		actionTopic: peersync.JSONHandler(b.localAction),
+		logTopic:    peersync.JSONHandler(b.serveLog),
+		textTopic:   peersync.JSONHandler(b.serveTexts),
+	}
 }
 
 // Admit waits for a slot in which to list or count jobs. See server.Browser.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -17,6 +16,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/lib/ctxtime"
 	"workmanager/jobs/rights"
+	peersync "workmanager/sync"
 	"workmanager/web/api"
 )
 
@@ -221,34 +221,24 @@ func (b *Browser) awaitLiveLog(ctx context.Context, id jobs.ID, c logCursor) (jo
 }
 
 // readPeerLog is logRelay.read at the peer, to which the run may be connected.
-func (b *Browser) readPeerLog(ctx context.Context, q liveQuery) (attempts []liveAttempt) {
+func (b *Browser) readPeerLog(ctx context.Context, q liveQuery) []liveAttempt {
 	if !b.Commit.Pair.Connected() {
 		return nil
 	}
-	arg, _ := json.Marshal(q) // q has only numbers and strings
-	body, err := b.Commit.Pair.Query(ctx, logTopic, string(arg))
+	attempts, err := peersync.QueryJSON[[]liveAttempt](ctx, b.Commit.Pair, logTopic, q)
 	if err != nil { // noLiveLogReason tells the user that the live log is missing
-		return nil
-	}
-	defer body.Close() //nolint:errcheck // read-only
-	if json.NewDecoder(body).Decode(&attempts) != nil {
 		return nil
 	}
 	return attempts
 }
 
-func (b *Browser) serveLog(ctx context.Context, arg string) (io.ReadCloser, error) {
-	var q liveQuery
-	if err := json.Unmarshal([]byte(arg), &q); err != nil || min(q.After.Stdout, q.After.Stderr) < 0 {
-		return nil, jobs.Errorf(jobs.CodeMalformed, "invalid query for a log: %q", jobs.Clip(arg))
+func (b *Browser) serveLog(ctx context.Context, q liveQuery) ([]liveAttempt, error) {
+	if offset := min(q.After.Stdout, q.After.Stderr); offset < 0 {
+		return nil, jobs.Errorf(jobs.CodeMalformed, "invalid query for a log: negative offset %d", offset)
 	}
 	q.reader = rights.OwnerOf(ctx)
 	attempts, _, err := b.relay.read(q)
-	if err != nil {
-		return nil, err
-	}
-	text, err := json.Marshal(attempts)
-	return io.NopCloser(bytes.NewReader(text)), err
+	return attempts, err
 }
 
 // mergeAttempts returns the attempts of both nodes in order. If both have an attempt, the more recent copy is kept.

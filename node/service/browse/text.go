@@ -1,17 +1,15 @@
 package browse
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"time"
 	"unicode/utf8"
 
 	"workmanager/jobs"
 	"workmanager/jobs/lib/ctxtime"
+	peersync "workmanager/sync"
 	"workmanager/web/api"
 )
 
@@ -70,39 +68,26 @@ func (b *Browser) checkTextPart(ctx context.Context, p *api.TextPart) (textPart,
 }
 
 // forwardTexts is textStore.store at the peer. It returns nil if the peer is down, slow or of an earlier release.
-func (b *Browser) forwardTexts(ctx context.Context, parts []textPart) (offsets []int64) {
+func (b *Browser) forwardTexts(ctx context.Context, parts []textPart) []int64 {
 	if len(parts) == 0 || !b.Commit.Pair.Connected() {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, textForwardTimeout)
 	defer cancel()
-	arg, _ := json.Marshal(parts) // only numbers, strings and bytes
-	body, err := b.Commit.Pair.Query(ctx, textTopic, string(arg))
-	if err != nil {
-		return nil
-	}
-	defer body.Close() //nolint:errcheck // read-only
-
-	reply, err := io.ReadAll(body) // to its end, so that the connection is reused
-	if err != nil || json.Unmarshal(reply, &offsets) != nil || len(offsets) != len(parts) {
+	offsets, err := peersync.QueryJSON[[]int64](ctx, b.Commit.Pair, textTopic, parts)
+	if err != nil || len(offsets) != len(parts) {
 		return nil
 	}
 	return offsets
 }
 
-func (b *Browser) serveTexts(_ context.Context, arg string) (io.ReadCloser, error) {
-	var parts []textPart
-	if err := json.Unmarshal([]byte(arg), &parts); err != nil {
-		return nil, jobs.Errorf(jobs.CodeMalformed, "forwarded texts: %v", err)
-	}
-
+func (b *Browser) serveTexts(_ context.Context, parts []textPart) ([]int64, error) {
 	offsets := make([]int64, len(parts))
 	for i := range parts {
 		offsets[i] = b.texts.store(&parts[i])
 	}
-	reply, err := json.Marshal(offsets)
-	return io.NopCloser(bytes.NewReader(reply)), err
+	return offsets, nil
 }
 
 // textCursor is how far a reader has read. It is valid at both nodes, and only ever advances.

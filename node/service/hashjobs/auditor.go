@@ -84,7 +84,7 @@ func (a *auditor) confirmSweep(ctx context.Context) error {
 }
 
 func (a *auditor) hasPeerSwept(ctx context.Context, sum quarantine.Sum) bool {
-	head, err := queryPeer[jobs.LSeq](ctx, a.pair, sweptTopic, sweptQuery{sum, a.store.JobTable.Head()})
+	head, err := queryPeer[jobs.LSeq](ctx, a.pair, statsTimeout, sweptTopic, sweptQuery{sum, a.store.JobTable.Head()})
 	return err == nil && a.awaitWholeFeed(ctx, head)
 }
 

@@ -1,11 +1,8 @@
 package hashjobs
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
-	"io"
 	"slices"
 	"time"
 
@@ -13,6 +10,7 @@ import (
 	"workmanager/jobs/lib/ctxtime"
 	"workmanager/jobs/store"
 	"workmanager/node/service/commit"
+	peersync "workmanager/sync"
 )
 
 // canceller cancels and retries jobs of both types.
@@ -169,14 +167,8 @@ func (c *canceller) completedAtPeer(ctx context.Context, outcomes []*jobs.Outcom
 		ids[i] = o.Job.ID
 	}
 
-	arg, _ := json.Marshal(ids) // encoding IDs cannot fail
-	body, err := c.pair.Query(ctx, completedTopic, string(arg))
+	ids, err := peersync.QueryJSON[[]jobs.ID](ctx, c.pair, completedTopic, ids)
 	if err != nil {
-		return nil, err
-	}
-	defer body.Close() //nolint:errcheck // read-only
-
-	if err := json.NewDecoder(body).Decode(&ids); err != nil {
 		return nil, err
 	}
 	for _, id := range ids {
@@ -186,11 +178,7 @@ func (c *canceller) completedAtPeer(ctx context.Context, outcomes []*jobs.Outcom
 }
 
 // serveCompleted serves completedTopic.
-func (c *canceller) serveCompleted(ctx context.Context, arg string) (io.ReadCloser, error) {
-	var ids, completed []jobs.ID
-	if err := json.Unmarshal([]byte(arg), &ids); err != nil {
-		return nil, err
-	}
+func (c *canceller) serveCompleted(ctx context.Context, ids []jobs.ID) (completed []jobs.ID, _ error) {
 	for _, id := range ids {
 		j, found, err := c.store.JobTable.Job(ctx, id)
 		if err != nil {
@@ -200,6 +188,5 @@ func (c *canceller) serveCompleted(ctx context.Context, arg string) (io.ReadClos
 			completed = append(completed, id)
 		}
 	}
-	text, err := json.Marshal(completed)
-	return io.NopCloser(bytes.NewReader(text)), err
+	return completed, nil
 }

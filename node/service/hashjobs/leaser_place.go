@@ -30,7 +30,7 @@ func (l *leaser) Place(ctx context.Context, j jobs.Job) (Place, error) {
 	if err != nil || !isConnected {
 		return p, err
 	}
-	theirs, err := queryPeer[Place](ctx, l.pair, placeTopic, query)
+	theirs, err := queryPeer[Place](ctx, l.pair, statsTimeout, placeTopic, query)
 	if err != nil { // the peer is slow; assume that it has leased its first jobs
 		peer := l.pair.Peer()
 		j.Home = peer.Node

@@ -16,7 +16,7 @@ const summaryTopic, placeTopic = "hash-summary", "hash-place"
 const (
 	summaryInterval = time.Second
 	summaryTTL      = 5 * time.Second
-	statsTimeout    = time.Second // bounds queryPeer
+	statsTimeout    = time.Second // bounds a query that the peer answers at once
 )
 
 // summary is what a status shows of a node's lease table, which is not replicated.
@@ -40,7 +40,7 @@ func (p *peerSummary) follow(ctx context.Context) {
 			p.last.Store(nil)
 			continue
 		}
-		s, err := queryPeer[summary](ctx, p.pair, summaryTopic, struct{}{})
+		s, err := queryPeer[summary](ctx, p.pair, statsTimeout, summaryTopic, struct{}{})
 		if err != nil {
 			continue // the last summary will expire
 		}

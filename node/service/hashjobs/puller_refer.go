@@ -37,7 +37,7 @@ func (p *puller) referPull(ctx context.Context, query pullQuery) (*pull.Referral
 			return nil, nil
 		}
 
-		answer, err := queryPeerWithin[pull.Referral](ctx, p.pair, referralTimeout, peersync.PullTopic, query)
+		answer, err := queryPeer[pull.Referral](ctx, p.pair, referralTimeout, peersync.PullTopic, query)
 		if err == nil {
 			return &answer, nil
 		}

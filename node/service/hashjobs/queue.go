@@ -149,8 +149,11 @@ func New(cfg Config, h *Hooks) (*Queue, error) {
 // Queries returns the handlers of the peer's queries, by topic.
 func (q *Queue) Queries() map[string]peersync.QueryHandler {
 	return map[string]peersync.QueryHandler{
-		completedTopic: q.canceller.serveCompleted, sweptTopic: queryHandler(q.auditor.serveSwept), peersync.PullTopic: queryHandler(q.puller.servePull),
-		summaryTopic: queryHandler(q.leaser.summarize), placeTopic: queryHandler(q.leaser.placeHere),
+		completedTopic:     peersync.JSONHandler(q.canceller.serveCompleted),
+		sweptTopic:         peersync.JSONHandler(q.auditor.serveSwept),
+		peersync.PullTopic: peersync.JSONHandler(q.puller.servePull),
+		summaryTopic:       peersync.JSONHandler(q.leaser.summarize),
+		placeTopic:         peersync.JSONHandler(q.leaser.placeHere),
 	}
 }
 

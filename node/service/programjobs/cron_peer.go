@@ -1,10 +1,7 @@
 package programjobs
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"io"
 	"strings"
 	"time"
 
@@ -16,12 +13,8 @@ import (
 // A change of a schedule must take effect even if this node's copy is outdated. So the node first queries the peer for
 // the schedule's newest version, and supersedes that too.
 
-const (
-	// scheduleTopic is the query for the newest version of a schedule. Its argument is "NAME/OWNER".
-	scheduleTopic = "schedule"
-	// maxVersionBytes exceeds the size of any versionReply.
-	maxVersionBytes = 1 << 20
-)
+// scheduleTopic is the query for the newest version of a schedule. Its argument is "NAME/OWNER".
+const scheduleTopic = "schedule"
 
 // versionReply is the response to scheduleTopic.
 type versionReply struct {
@@ -79,17 +72,8 @@ func (c *Cron) readVersions(ctx context.Context, owner, name string) (*cronVersi
 
 // queryVersion returns the peer's newest version of a schedule, or nil.
 func (c *Cron) queryVersion(ctx context.Context, owner, name string) (*cron.Schedule, error) {
-	body, err := c.pair.Query(ctx, scheduleTopic, name+"/"+owner)
+	reply, err := peersync.QueryJSON[versionReply](ctx, c.pair, scheduleTopic, name+"/"+owner)
 	if err != nil {
-		return nil, err
-	}
-	defer body.Close() //nolint:errcheck // read-only
-	text, err := io.ReadAll(io.LimitReader(body, maxVersionBytes))
-	if err != nil {
-		return nil, err
-	}
-	var reply versionReply
-	if err := json.Unmarshal(text, &reply); err != nil {
 		return nil, err
 	}
 	if reply.Schedule != nil {
@@ -100,19 +84,14 @@ func (c *Cron) queryVersion(ctx context.Context, owner, name string) (*cron.Sche
 
 // serveVersion handles scheduleTopic. It must not take changeMu, which both nodes may hold while they query each
 // other.
-func (c *Cron) serveVersion(ctx context.Context, arg string) (io.ReadCloser, error) {
+func (c *Cron) serveVersion(ctx context.Context, arg string) (versionReply, error) {
 	table, err := c.load(ctx)
 	if err != nil {
-		return nil, err
+		return versionReply{}, err
 	}
 	name, owner, _ := strings.Cut(arg, "/")
-	var reply versionReply
 	if e := table.newest[cronName{owner, name}]; e != nil {
-		reply = versionReply{ID: e.ID, Schedule: &e.Schedule}
+		return versionReply{ID: e.ID, Schedule: &e.Schedule}, nil
 	}
-	text, err := json.Marshal(reply)
-	if err != nil {
-		return nil, err
-	}
-	return io.NopCloser(bytes.NewReader(text)), nil
+	return versionReply{}, nil
 }

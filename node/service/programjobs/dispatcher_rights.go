@@ -1,16 +1,14 @@
 package programjobs
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
-	"io"
 	"slices"
 	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/rights"
+	peersync "workmanager/sync"
 )
 
 // A lease reveals a program job's variables and files, and the holder supplies the output. So a ticket
@@ -158,22 +156,18 @@ const holdersTopic = "holders"
 // isHolderAtPeer reports whether the peer knows the worker of ctx as a holder of the ticket's lease. If both nodes have
 // leased one attempt, only the node whose lease has lost the merge knows its worker.
 func (d *Dispatcher) isHolderAtPeer(ctx context.Context, ticket string) (bool, error) {
-	body, err := d.pair.Query(ctx, holdersTopic, ticket)
+	holders, err := peersync.QueryJSON[[]string](ctx, d.pair, holdersTopic, ticket)
 	if jobs.CodeOf(err) == jobs.CodeUnavailable && d.pair.MayTakeOver() == "" {
 		return false, err // the worker tries again, or at the peer
 	}
 	if err != nil { // the peer is unreachable, or there is none
 		return false, nil
 	}
-	defer body.Close() //nolint:errcheck // read-only
-
-	var holders []string
-	err = json.NewDecoder(body).Decode(&holders)
-	return slices.Contains(holders, rights.WorkerOf(ctx)), err
+	return slices.Contains(holders, rights.WorkerOf(ctx)), nil
 }
 
 // serveHolders answers the peer's isHolderAtPeer.
-func (d *Dispatcher) serveHolders(ctx context.Context, ticket string) (io.ReadCloser, error) {
+func (d *Dispatcher) serveHolders(ctx context.Context, ticket string) ([]string, error) {
 	id, attempt, err := d.leases.ParseTicket(ticket)
 	if err != nil {
 		return nil, err
@@ -182,9 +176,7 @@ func (d *Dispatcher) serveHolders(ctx context.Context, ticket string) (io.ReadCl
 	if err != nil {
 		return nil, err
 	}
-
-	text, err := json.Marshal(task.Holders(attempt))
-	return io.NopCloser(bytes.NewReader(text)), err
+	return task.Holders(attempt), nil
 }
 
 // checkRegistered is the check for a lease whose holder is unknown, because the peer failed before

@@ -87,7 +87,11 @@ func New(cfg Config, h *Hooks) *Tasks {
 
 // Queries returns the handlers of the peer's queries, by topic.
 func (t *Tasks) Queries() map[string]peersync.QueryHandler {
-	return map[string]peersync.QueryHandler{uploadTopic: t.Blobs.openUpload, scheduleTopic: t.Cron.serveVersion, holdersTopic: t.Dispatcher.serveHolders}
+	return map[string]peersync.QueryHandler{
+		uploadTopic:   t.Blobs.openUpload,
+		scheduleTopic: peersync.JSONHandler(t.Cron.serveVersion),
+		holdersTopic:  peersync.JSONHandler(t.Dispatcher.serveHolders),
+	}
 }
 
 // Run calls Step periodically and exchanges state with the peer, until ctx is done.
