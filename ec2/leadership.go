@@ -66,7 +66,7 @@ func (s *Scheduler) updateLeadership(now time.Time) bool {
 }
 
 // yieldsTo reports whether the live node with this name should lead instead of self. A node that can launch goes before
-// one that cannot. Otherwise the smaller name goes first, which is the only rule that releases before 0.7.0 know.
+// one that cannot. Otherwise the smaller name goes first.
 func (s *Scheduler) yieldsTo(name, self string) bool {
 	switch {
 	case name == "": // see Members.Alive

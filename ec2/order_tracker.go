@@ -39,7 +39,7 @@ func (t *orderTracker) addSpotNotice(id string) {
 	}
 }
 
-// spotNotice marks an order in sharedState.Asked. Release 0.10.0 ignores it, and obeys the order.
+// spotNotice marks an order in sharedState.Asked.
 const spotNotice Verb = "notice"
 
 // format returns sharedState.Asked.

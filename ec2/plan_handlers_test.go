@@ -50,7 +50,7 @@ type app struct {
 	isMute  map[string]bool // workers that do not run handlers; "" is all
 	outside int             // slots of a worker outside the fleet
 	isStuck bool            // that worker asks, and takes no job
-	isOld   bool            // the workers report no IDs, as in an earlier release
+	isOld   bool            // the workers report no IDs
 
 	queued, ended int64
 	running       []registry.RunningJob

@@ -90,7 +90,7 @@ func TestPrepare_nodeThatCanLaunchLeads(t *testing.T) {
 	}
 }
 
-// An older peer follows the smaller name whether or not that node can launch, so the node must not yield to it.
+// The node must not yield to a peer that may be unable to launch too.
 func TestPrepare_blockedNodeLeadsAPeerThatSendsNoReadiness(t *testing.T) {
 	w := newWorld(t, 1, ec2test.Options{})
 	a, _, _ := preparedPair(w, map[string]bool{"a": true})

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Followers up to release 0.15.0, and the setup script, match this text.
+// The setup script matches this text.
 func TestShare_keepsTheTextOfABlockedLeader(t *testing.T) {
 	prepare := func(context.Context) (Cloud, []Subnet, error) { return nil, nil, errors.New("no image") }
 	s := New(planConfig(), Deps{Prepare: prepare})
@@ -34,12 +34,12 @@ func TestFleet_followerTakesTheCauseOfAPauseFromFields(t *testing.T) {
 		leader sharedState
 		want   view
 	}{
-		"blocked, as since 0.7.0":     {sharedState{Readiness: launchBlocked, Pause: blocked}, view{paused: blocked, blocked: true}},
-		"blocked, in other words":     {sharedState{Readiness: launchBlocked, Pause: "no image"}, view{paused: "no image", blocked: true}},
-		"blocked, text dropped":       {sharedState{Readiness: launchBlocked}, view{}},
-		"Free plan, as before 0.7.0":  {sharedState{FreePlan: true}, view{paused: freePlan, byFreePlan: true}},
-		"unverified, as before 0.7.0": {sharedState{Unverified: true}, view{paused: unverified, unverified: true}},
-		"another pause":               {sharedState{Readiness: launchReady, Pause: "until noon"}, view{paused: "until noon"}},
+		"blocked":                 {sharedState{Readiness: launchBlocked, Pause: blocked}, view{paused: blocked, blocked: true}},
+		"blocked, in other words": {sharedState{Readiness: launchBlocked, Pause: "no image"}, view{paused: "no image", blocked: true}},
+		"blocked, text dropped":   {sharedState{Readiness: launchBlocked}, view{}},
+		"Free plan":               {sharedState{FreePlan: true}, view{paused: freePlan, byFreePlan: true}},
+		"unverified":              {sharedState{Unverified: true}, view{paused: unverified, unverified: true}},
+		"another pause":           {sharedState{Readiness: launchReady, Pause: "until noon"}, view{paused: "until noon"}},
 	} {
 		s := New(planConfig(), Deps{})
 		c.leader.Leads = true

@@ -71,7 +71,7 @@ func TestSpot_denialEndsWithASpotLaunch(t *testing.T) {
 	peer := w.scheduler("b", spotConfig(), ec2.Deps{})
 	jobstest.Check(t, peer.Receive(w.now, s.Share(w.now)))
 
-	// A replaced node, or one of 0.12.0, shares nothing about Spot.
+	// A replaced node shares nothing about Spot.
 	jobstest.Check(t, s.Receive(w.now, w.scheduler("b", spotConfig(), ec2.Deps{}).Share(w.now)))
 	checkSpotRefusal(w, "before", "UnauthorizedOperation", s)
 

@@ -43,8 +43,7 @@ const (
 
 // Version is a worker's report on a version of a handler program.
 type Version struct {
-	// ID identifies the registration, which is one version of a program as added to the nodes. It is empty if the worker
-	// runs an earlier release.
+	// ID identifies the registration, which is one version of a program as added to the nodes. A report may omit it.
 	ID string
 	// Kind has the form NAME@VERSION.
 	Kind  string
@@ -139,7 +138,7 @@ type machineHandlers struct {
 	versions     []Version // the worker's last report
 	hasResponded bool      // the worker has reported, or has run a handler's job
 	waitingSince time.Time // when the worker was first seen registered while jobs or a rollout waited for a handler
-	isSilent     bool      // the worker did not respond in time; a worker of an older release never does
+	isSilent     bool      // the worker did not respond in time
 
 	history map[jobs.ID]*versionHistory // keyed by registration
 }
@@ -323,7 +322,7 @@ func (m *machine) whyFailed(report Version, isAwaited bool) string {
 	case !isAwaited || wasOrdered:
 		return ""
 	case m.handlers.isSilent && m.isLaunchedHere:
-		// Only a machine that this process launched counts, because any other may run an older release.
+		// Only a machine that this process launched counts, because the build of any other is unknown.
 		return "the worker never reported on its handlers"
 	case report.State == VersionStarting && m.isDead() && !m.wasInterrupted():
 		return cmp.Or(report.Error, "the instance ended before the version was ready")

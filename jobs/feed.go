@@ -168,7 +168,7 @@ func Receive(local *Row, in Row, floor time.Time) Arrival {
 	now.Job, _ = now.Job.Raised(floor)
 	if now.Job.Purged {
 		now.Ext, now.Brief = nil, nil
-		now.Job.Err = "" // 0.17.0 keeps it; the row goes back, and its smaller error wins the merge there too
+		now.Job.Err = "" // a row that 0.17.0 has purged is stored with its error; the empty one wins the merge at the peer too
 	}
 	return Arrival{
 		Row:     now,

@@ -38,8 +38,8 @@ func headersSize(h map[string]string) (n int) {
 // with the input.
 func (j *Job) needsHeaders() bool { return j.Rank <= Failed && !j.Missing }
 
-// mergeHeaders returns the greater of two sets of headers, in an order in which the empty set is the least. So the row
-// of an earlier release, which has none, does not erase them. Two sets differ only if both nodes accepted one key.
+// mergeHeaders returns the greater of two sets of headers, in an order in which the empty set is the least. So a row
+// that was stored without them does not erase them. Two sets differ only if both nodes accepted one key.
 func mergeHeaders(a, b map[string]string) map[string]string {
 	switch {
 	case len(a) == 0:

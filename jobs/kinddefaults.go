@@ -52,7 +52,7 @@ func (d KindDefaults) RefreshTimeout(t *Task) {
 	}
 }
 
-// encode returns the defaults as arguments of a stored limit. Releases before 0.18.0 ignore them.
+// encode returns the defaults as arguments of a stored limit.
 func (d KindDefaults) encode() (args []Arg) {
 	if d.Retries != nil {
 		args = append(args, Arg("retries="+strconv.Itoa(*d.Retries)))

@@ -19,10 +19,10 @@ const (
 	MaxKindLimits  = 1000
 )
 
-// fairArg is the fourth argument of a stored limit that has Fair set. Releases before 0.8.0 ignore it.
+// fairArg is the fourth argument of a stored limit that has Fair set.
 const fairArg Arg = "fair"
 
-// perLabelArg begins the argument that stores PerLabel. Releases before 0.19.0 ignore it.
+// perLabelArg begins the argument that stores PerLabel. 0.18.0 ignores it.
 const perLabelArg = "per_label="
 
 // KindLimit is an operator's limit on the jobs of a kind, over all workers and both nodes, and the defaults of those jobs.

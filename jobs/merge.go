@@ -51,7 +51,7 @@ func Merge(a, b Job) Job {
 	if c := cmp.Compare(a.OwnEpoch, b.OwnEpoch); c < 0 || c == 0 && a.Home < b.Home {
 		m.Home, m.OwnEpoch = b.Home, b.OwnEpoch
 	}
-	m.Owner = max(a.Owner, b.Owner) // rows of an ID have the same owner, or none if written by an older release
+	m.Owner = max(a.Owner, b.Owner) // rows of an ID have the same owner, or none if stored before schema 4
 	m.Origin = min(a.Origin, b.Origin)
 	m.Priority = max(a.Priority, b.Priority)
 	m.Attempts = max(a.Attempts, b.Attempts)

@@ -24,7 +24,6 @@ type RunState struct {
 	Failures int           `json:"failures,omitempty"`
 	Tries    []Try         `json:"tries,omitempty"`
 
-	// An earlier release ignores these fields, and does not send them back.
 	Snoozed  bool          `json:"snoozed,omitempty"`
 	TimeLeft time.Duration `json:"time_left,omitempty"` // time left until an enforced timeout; 0 if there is none
 	Replaced bool          `json:"replaced,omitempty"`  // see Task.Replaced
@@ -38,7 +37,7 @@ type RunState struct {
 	Started     Start    `json:"started,omitzero"`    // see Task.Started
 	VoidTickets []uint32 `json:"void_tickets,omitempty"`
 
-	StartsFrom int   `json:"starts_from,omitempty"` // Task.Cleared + 1; 0 in a zero state, and up to 0.7.0
+	StartsFrom int   `json:"starts_from,omitempty"` // Task.Cleared + 1; 0 in a zero state, and in one stored up to 0.7.0
 	Released   Start `json:"released,omitzero"`     // see Task.Released
 }
 
@@ -69,7 +68,7 @@ func (r *RunState) compare(o *RunState) int {
 func (r *RunState) IsZero() bool { return r.compare(&RunState{}) == 0 }
 
 // tracksClearing reports whether the state distinguishes a cleared start from one that has not arrived.
-// Release 0.7.0 sends a zero Started for both.
+// A state that 0.7.0 has stored has a zero Started for both.
 func (r *RunState) tracksClearing() bool { return r.StartsFrom > 0 }
 
 // mergeStarts sets the start of r, the later of a and b, from both states. The start of the higher attempt wins, and
@@ -175,7 +174,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		t.Snoozed, t.TimeoutAt = r.Snoozed, t.replicatedTimeout(r, now)
 		t.ProgressAt = t.replicatedProgressAt(r, now)
 		t.Replaced, t.KindSnooze = r.Replaced, r.KindSnooze
-		t.Unstarted = max(t.Unstarted, r.Unstarted) // a peer of 0.5.0 or older sends none
+		t.Unstarted = max(t.Unstarted, r.Unstarted)
 		t.Attempt, t.Returned, t.Revision, t.By = r.Attempt, r.Returned, r.Revision, r.By
 		t.Phase, t.Worker, t.Since, t.Done, t.Failures, t.Tries = r.Phase, r.Worker, r.Since, r.Done, r.Failures, r.Tries
 		for _, tag := range r.VoidTickets {
@@ -207,8 +206,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 }
 
 // replicatedTimeout returns TimeoutAt for the replicated state r. If this node already has a timeout for the
-// attempt, it keeps that one. Recomputing it from r.TimeLeft would add the replication delay each time, and a
-// peer of 0.3.0 sends no TimeLeft.
+// attempt, it keeps that one. Recomputing it from r.TimeLeft would add the replication delay each time.
 func (t Task) replicatedTimeout(r *RunState, now time.Time) time.Time {
 	switch {
 	case r.Returned:

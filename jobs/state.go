@@ -231,7 +231,7 @@ func (j Job) Lose(now time.Time) (Job, bool) {
 
 // Purge erases v1, value, error and checkpoints; an open job becomes cancelled first.
 func (j Job) Purge(now time.Time) (Job, bool) {
-	if j.Purged && j.Err == "" { // a purge by 0.17.0 has kept the error
+	if j.Purged && j.Err == "" { // a row that 0.17.0 has purged is stored with its error
 		return j, false
 	}
 	j, _ = j.Cancel(now)

@@ -311,7 +311,7 @@ type Task struct {
 
 	// Started is the lease whose worker reported a start, if any. It outlasts the lease, so that a later worker can
 	// distinguish a job that may have had effects from one that never reached its worker.
-	// It is zero once the start is cleared, which is all that an earlier release reads.
+	// It is zero once the start is cleared.
 	Started Start `json:"started,omitzero"`
 	// Cleared is the latest attempt whose start no longer counts. Nor does the start of an earlier attempt.
 	Cleared int `json:"cleared,omitempty"`

@@ -12,7 +12,7 @@ const (
 )
 
 // Usage is where an attempt ran and what the program used, as reported by the worker. A zero field is
-// unknown. A node of an earlier release drops the usage from the attempts that it stores.
+// unknown.
 type Usage struct {
 	CPUSeconds  float64 `json:"cpu_seconds,omitempty"`   // user and system time, with child processes
 	MaxRSSBytes int64   `json:"max_rss_bytes,omitempty"` // peak resident memory of the largest process

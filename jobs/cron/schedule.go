@@ -43,7 +43,7 @@ type Spec struct {
 	Timeout    time.Duration `json:"timeout,omitempty"`
 	MaxBackoff time.Duration `json:"max_backoff,omitempty"`
 
-	// OmitsRetries means that the kind's default replaces Retries, which is then jobs.DefaultRetries for a 0.17.0 peer.
+	// OmitsRetries means that the kind's default replaces Retries, which is then jobs.DefaultRetries.
 	OmitsRetries bool `json:"omits_retries,omitempty"`
 	// HasNoTimeout means that a Timeout of 0 was given, which the kind's default does not replace.
 	HasNoTimeout bool `json:"no_timeout,omitempty"`

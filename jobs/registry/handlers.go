@@ -18,8 +18,8 @@ const (
 	// MaxHandlerSlots bounds Program.Slots and Program.PerProcess.
 	MaxHandlerSlots = 1024
 
-	// handlerRowPrefix precedes a handler program's name in its stored row. Older releases ignore Serves, and
-	// would run the program for any job with its name as the kind; no kind contains the prefix.
+	// handlerRowPrefix precedes a handler program's name in its stored row. No kind contains the prefix, so
+	// the row's name never matches a job's kind.
 	handlerRowPrefix = "#"
 )
 

@@ -103,7 +103,7 @@ func (sel *selection) isRunning() string {
 }
 
 // The Launch of a run (program, stdin and directory) is stored for as long as the run has jobs. It goes in the key-value
-// table "meta", which needs no change of the schema, so that earlier releases can still read the database.
+// table "meta".
 const (
 	launchKey     = `'launch ' || json_array(?1, ?2)`
 	runExists     = `EXISTS (SELECT 1 FROM tallies WHERE owner = ?1 AND run = ?2)`

@@ -214,7 +214,7 @@ func (w *leaseWriter) start(l *leasedJob) (jobs.Outcome, error) {
 
 	l.task.Started = l.ticket.asStart()
 	// The peer may have granted the lease in a revision that has not arrived. Skip that number, or the grant could
-	// win the merge, and a peer of 0.6.0 or older would drop the start.
+	// win the merge.
 	w.tasks.revise(&l.task)
 	if err := w.tasks.saveAndReplicate(&l.task); err != nil {
 		return jobs.Outcome{}, err

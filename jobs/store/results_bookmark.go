@@ -9,8 +9,8 @@ import (
 // A results cursor holds a position for each node, up to which the reader has seen that node's results. A
 // position never becomes wrong, so a node copies the position for its peer into the next cursor, unless it knows
 // a better one. Often it knows none: its position pairs (see results_peer_positions.go) are recorded only from the
-// end of a backfill on, and do not cover a peer that was rebuilt or restarted during a partition. Earlier releases
-// accept at most two positions in a cursor.
+// end of a backfill on, and do not cover a peer that was rebuilt or restarted during a partition. A cursor has at
+// most two positions.
 
 // Bookmark is a results cursor, resolved for one node. The simulator's store uses it too.
 type Bookmark struct {

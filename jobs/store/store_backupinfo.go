@@ -11,8 +11,7 @@ import (
 	"workmanager/jobs/store/internal/datadir"
 )
 
-// BackupInfo describes a backup. The released API of package node requires the type to be in this
-// package.
+// BackupInfo describes a backup.
 type BackupInfo struct {
 	Node    string    `json:"node"`
 	MadeAt  time.Time `json:"made_at"`

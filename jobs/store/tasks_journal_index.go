@@ -39,7 +39,7 @@ type IndexUpdate struct {
 	Cursors map[string][]byte
 }
 
-// The cursors are stored in the existing SQL table "meta", so that earlier releases can still read the database.
+// The cursors are stored in the SQL table "meta".
 const (
 	saveCursorSQL = `INSERT OR REPLACE INTO meta (k, v) VALUES ('segment ' || ?, ?)`
 	dropCursorSQL = `DELETE FROM meta WHERE k = 'segment ' || ?`

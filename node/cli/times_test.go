@@ -154,7 +154,7 @@ func TestSinceFlag_acceptsTheDurationsAndTimesOfTheAPI(t *testing.T) {
 	past := timeSpellings(time.Now().AddDate(0, 0, -3))
 	for i, future := range timeSpellings(time.Now().AddDate(0, 0, 3)) {
 		_, isValid := n.startByAPI(t, "run_at", future)
-		if _, err := time.Parse(time.RFC3339, strings.ReplaceAll(future, " ", "+")); isValid || err == nil { // as in the last release
+		if _, err := time.Parse(time.RFC3339, strings.ReplaceAll(future, " ", "+")); isValid || err == nil {
 			check(past[i], 0, 1)
 			check(future, 0, 0)
 		} else {

@@ -178,13 +178,13 @@ func readError(err error, got, want int) error {
 const (
 	helloProtoMin = 1 + iota
 	helloProtoMax
-	_ // features, up to 0.17.0
+	_ // retired; do not reuse
 	helloSchema
 	helloCluster
 	helloNode
 	helloStore
 	helloBoot
-	_ // member_epoch, up to 0.17.0
+	_ // retired; do not reuse
 	helloHead
 	helloFloor
 	helloPromise

@@ -94,7 +94,7 @@ type Load struct {
 	Storage  Storage
 	IsBehind bool // the node leaves all decisions to the receiver
 	IsStale  bool // the node is behind because it could not store the receiver's rows
-	IsFull   bool // the node refuses new jobs for lack of space; always false before 0.17.0
+	IsFull   bool // the node refuses new jobs for lack of space
 
 	MinRetention time.Duration // the age from which the node lets ended jobs be deleted early; 0 for never
 	WantedFloor  time.Time     // the floor at which the node's database would fit its disk; zero if it fits

@@ -49,7 +49,7 @@ const (
 	maxRunAt      = 1 << 57 // in the year 6536; JSON has no years beyond 9999
 )
 
-// tagsField is the value of rowTags. The other fields have no keys of their own, because an earlier release would store
+// tagsField is the value of rowTags. The other fields have no keys of their own, because a peer stores
 // an unknown key until the job is deleted, whereas it ignores an unknown member.
 type tagsField struct {
 	jobs.Tags

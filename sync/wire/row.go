@@ -42,8 +42,8 @@ const (
 )
 
 // restartedBytes is the size of rowRestarted: the position and value of a rolled-back job's
-// checkpoint. Such a job sends its checkpoint under this key instead of rowCkDone and rowCkValue. A release without
-// rollbacks therefore sees no checkpoint in the row, and newer releases ignore any that the older release keeps or adds.
+// checkpoint. Such a job sends its checkpoint under this key instead of rowCkDone and rowCkValue.
+// A checkpoint under those keys is then ignored.
 const restartedBytes = 8 + len(jobs.Value{})
 
 // FewRungs is how many kept checkpoints the reply to a lookup has, since callers poll for progress.
@@ -238,7 +238,7 @@ func (d *RowDecoder) Decode(payload []byte) (jobs.Row, error) {
 	if err == nil {
 		err = applyRestartedCheckpoint(j, restarted, seen)
 	}
-	if j.Purged { // an older release does not know this field, and so keeps it when it purges the job
+	if j.Purged { // a purged row may be stored with this field among its unknown ones
 		j.Retries = 0
 	}
 	if err != nil {
@@ -330,7 +330,7 @@ func applyRestartedCheckpoint(j *jobs.Job, p jobs.Progress, seen uint64) error {
 		return errors.New("row: restarted: is set, but the job was not rolled back")
 	case j.Restarts == 0:
 		return nil
-	case j.Purged || j.Ended(): // an older release that ends the job keeps these fields, as unknown ones: ignore them
+	case j.Purged || j.Ended(): // an ended row may be stored with these fields among its unknown ones
 		if j.Purged {
 			j.Restarts = 0
 		}

@@ -306,7 +306,7 @@ type JobList struct {
 	More   bool    `json:"more"`
 	Apart  string  `json:"apart,omitempty"`  // why the list may lack the peer's jobs
 	Totals *Totals `json:"totals,omitempty"` // counts for the filter, ignoring its state; only on the first page of a filtered or sorted list
-	Sort   string  `json:"sort,omitempty"`   // echoes the sort parameter, which earlier releases ignore
+	Sort   string  `json:"sort,omitempty"`   // echoes the sort parameter
 
 	Filters []string `json:"filters,omitempty"` // see JobFilter.Names
 	Matched *Matched `json:"matched,omitempty"` // only on the first page
@@ -359,9 +359,9 @@ type Status struct {
 
 	Node    string `json:"node"`
 	Version string `json:"version"`
-	Release string `json:"release,omitempty"` // release number of the source; empty before 0.9.0
+	Release string `json:"release,omitempty"` // release number of the source
 	Boot    string `json:"boot"`
-	// State is NodeCurrent, NodeBehind or NodeAlone. It is empty if the node runs an earlier release.
+	// State is NodeCurrent, NodeBehind or NodeAlone.
 	State string `json:"state,omitempty"`
 	// Private marks the private node of "workmanager run", which has no peer, fleet or workers.
 	Private bool `json:"private,omitempty"`
@@ -398,11 +398,11 @@ type Status struct {
 	Cache         CacheStatus `json:"cache"`
 
 	// WriteProblemCode classifies WriteProblem: disk_full, database_full, duplicate_name, peer_too_old or storage_fails.
-	// Later releases may add codes. It is empty before 0.16.0.
+	// Later releases may add codes.
 	WriteProblemCode string `json:"write_problem_code,omitempty"`
 
 	// OpenJobs counts the open jobs of all kinds, with schedules and other stored settings. New jobs are refused
-	// while it is at least MaxOpenJobs, the value of --max-open-jobs. Both are 0 before 0.14.0.
+	// while it is at least MaxOpenJobs, the value of --max-open-jobs.
 	OpenJobs    int64 `json:"open_jobs,omitempty"`
 	MaxOpenJobs int64 `json:"max_open_jobs,omitempty"`
 
@@ -415,7 +415,7 @@ type Status struct {
 	// SpaceWarning is nil while the node has enough room.
 	SpaceWarning *SpaceWarning `json:"space_warning,omitempty"`
 	// SlowDisk reports that most of this node's commits in the last minute, and at least five, took over 250 ms.
-	// A large commit may take longer. It is false before 0.16.0.
+	// A large commit may take longer.
 	SlowDisk bool `json:"slow_disk,omitempty"`
 
 	WorkerList []WorkerStatus `json:"workers_list"` // the hash workers of both nodes
@@ -450,10 +450,10 @@ type Status struct {
 	HungJobs  int64    `json:"hung_jobs,omitempty"`
 	HungKinds []string `json:"hung_kinds,omitempty"`
 	// NoHashWorkerSince is when this node first saw open hash jobs without a worker. It is nil if there is a worker
-	// or no such job, and before 0.12.0.
+	// or no such job.
 	NoHashWorkerSince *time.Time `json:"no_hash_worker_since,omitempty"`
 	// Problems lists what the dashboard shows below the forecast. It omits what Forecast, Fleet and Peer describe,
-	// such as a missing worker or a peer that is down. It is empty before 0.12.0.
+	// such as a missing worker or a peer that is down.
 	Problems []StatusProblem `json:"problems,omitempty"`
 
 	Peer PeerStatus `json:"peer"`
@@ -477,7 +477,7 @@ type SpaceWarning struct {
 	Problem string `json:"problem"`
 	Advice  string `json:"advice"` // how to make room
 	// Code names what lacks room: disk, database, blobs, replicas (at one node) or replicas_both.
-	// Later releases may add codes. It is empty before 0.16.0.
+	// Later releases may add codes.
 	Code string `json:"code,omitempty"`
 }
 

@@ -28,7 +28,7 @@ func (f *JobFilter) Params() map[string]*string {
 }
 
 // Names returns the sorted names of the parameters that are set. A node confirms the filters that it has applied
-// by responding with these names, because earlier releases ignore unknown parameters.
+// by responding with these names, which 0.18.0's clients demand.
 func (f *JobFilter) Names() (names []string) {
 	for name, value := range f.Params() {
 		if *value != "" {

@@ -20,7 +20,7 @@ type Forecast struct {
 	State  string `json:"state"`
 	Text   string `json:"text"`   // a summary, without a full stop, so that a page can append DoneAt
 	Reason string `json:"reason"` // the explanation, in full sentences
-	// Paused reports that the jobs are stalled because all of them are paused. It is false before 0.16.0.
+	// Paused reports that the jobs are stalled because all of them are paused.
 	Paused bool `json:"paused,omitempty"`
 	// LaunchesPaused reports that the jobs are stalled because the fleet, which would run them, launches no worker.
 	LaunchesPaused bool `json:"launches_paused,omitempty"`

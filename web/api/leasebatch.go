@@ -36,7 +36,7 @@ type BatchJob struct {
 	// RunAttempt is Attempt minus the leases that were released before the job started. It is absent if it equals
 	// Attempt.
 	RunAttempt int `json:"run_attempt,omitempty"`
-	// RetriesLeft counts the retries after this attempt. It is nil from a node of an earlier release.
+	// RetriesLeft counts the retries after this attempt.
 	RetriesLeft *int `json:"retries_left,omitempty"`
 	// Group and Label are absent if the worker does not act as the job's owner or an operator.
 	Group string `json:"group,omitempty"`

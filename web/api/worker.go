@@ -39,7 +39,7 @@ type LeaseReply struct {
 	Instructions
 }
 
-// Instructions are commands included in every response to a worker. An older worker ignores them.
+// Instructions are commands included in every response to a worker.
 type Instructions struct {
 	Drain bool    `json:"drain,omitempty"` // release all leases and exit
 	Idle  float64 `json:"idle,omitempty"`  // idle timeout in seconds; 0 keeps the worker's own setting, negative means none

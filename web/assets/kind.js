@@ -95,7 +95,7 @@ function defaultTexts(limit) {
 }
 
 /**
- * Returns the members that change a kind's defaults. It omits the unchanged ones, since a node of 0.17.0 refuses them all.
+ * Returns the members that change a kind's defaults. It omits the unchanged ones, so as not to overwrite another operator's change.
  * @param {Defaults} limit
  * @param {Record<string, string>} texts
  */

@@ -51,8 +51,7 @@ var ErrOtherOutput = errors.New("now comes from another attempt; download it aga
 var ErrDamaged = errors.New("arrived damaged: its bytes do not match its SHA-512")
 
 // verify compares sum, the hash of a body, with want. If want is zero, the response's ETag is used instead, even if a
-// proxy has marked it as weak. The check is skipped if the ETag has no hash: a proxy may have replaced it, and earlier
-// releases send zeros for stderr.
+// proxy has marked it as weak. The check is skipped if the ETag has no hash, since a proxy may have replaced it.
 func (c *Client) verify(head http.Header, sum []byte, want jobs.Value, what string) error {
 	if want == (jobs.Value{}) {
 		want, _ = jobs.ParseValue(strings.Trim(strings.TrimPrefix(head.Get("ETag"), "W/"), `"`)) // zero if invalid

@@ -26,7 +26,7 @@ func listCost(q listRequest) jobs.ReadCost {
 	return q.filter.Cost()
 }
 
-// kindsCost takes the list of all kinds for a lookup, because Celery's probe of 0.8.0 requests it.
+// kindsCost is the cost of the filter, so the list of all kinds counts as a lookup.
 func kindsCost(q groupRequest) jobs.ReadCost { return q.filter.Cost() }
 
 func failuresCost(q failuresRequest) jobs.ReadCost {

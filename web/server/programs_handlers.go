@@ -23,7 +23,7 @@ type handlerServer struct {
 }
 
 // fleetOnly restricts a route to the fleet's workers. It refuses other callers with 403, never 404, because a
-// worker takes a 404 to mean that the node runs an earlier release that lacks the route.
+// worker takes a 404 to mean that the node lacks the route.
 func (s *handlerServer) fleetOnly(h handler) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if !rights.IsFleetWorker(r.Context()) {

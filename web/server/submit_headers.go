@@ -78,7 +78,7 @@ func warnOfIgnoredHeaders(w http.ResponseWriter, r *http.Request, reason string)
 	}
 }
 
-// setHeadersStored sets the header without which a client of 0.17.0 warns that the headers are lost.
+// setHeadersStored sets the header without which a client of 0.18.0 warns that the headers are lost.
 func (s *submitServer) setHeadersStored(h http.Header) {
 	h.Set(api.HeaderHeadersStored, "true")
 }

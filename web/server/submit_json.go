@@ -161,7 +161,7 @@ func (m *jobDecoder) finishProgram(p *problems) {
 		m.sub.Retries = jobs.DefaultRetries
 	}
 	p.add(checkDelayOrRunAt("body", m.found["delay"], m.found["run_at"]))
-	for _, name := range timeOptions { // their errors come first, as in earlier releases
+	for _, name := range timeOptions { // their errors come first
 		p.add(m.invalid[name])
 		delete(m.invalid, name)
 	}

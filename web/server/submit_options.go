@@ -253,7 +253,7 @@ func setTimeout(s *submission, v value) error {
 	case v.isInQuery():
 		return errDuration(v.name, v.param)
 	}
-	return decodeValue(v, new(float64)) // nil for null; otherwise the same error as in earlier releases
+	return decodeValue(v, new(float64)) // nil for null; otherwise the error for a value that is not a number
 }
 
 func setTag(s *submission, v value) error {

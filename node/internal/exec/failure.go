@@ -157,7 +157,7 @@ var (
 	// permanentReason matches the reasons of failures whose Cause is Permanent.
 	permanentReason = lazyregexp.New(`(?i)^(?:exit \d+: .*|ended by signal )(?:argument list too long|file ?size limit exceeded|file too large|cpu ?time limit exceeded)|` +
 		`^exit \d+: .*(?:/dev/tty.*(?:no such device|not configured)|(?:no such device|not configured).*/dev/tty|a terminal is required)|` +
-		// Only older workers write the wordings other than "exceeded".
+		// The wordings other than "exceeded" occur only in stored attempts.
 		`^(?:exceeded|it was beyond|it reached|the files that it wrote filled) its limit of `)
 )
 

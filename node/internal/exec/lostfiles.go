@@ -11,7 +11,7 @@ import (
 
 // lostFilesPrefix starts the last line of a job's stored stderr if the job left files in the
 // temporary directory on a worker. A JSON array of their names follows. The names are part of
-// stderr because every released node stores and replicates stderr.
+// stderr because nodes store and replicate that.
 const lostFilesPrefix = "\nworkmanager: files left on the worker and deleted: "
 
 // The list of lost files has at most this many names and bytes. A last entry counts the others.

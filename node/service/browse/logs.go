@@ -178,7 +178,7 @@ func noLiveLogReason(v *jobs.View, attempts []liveAttempt) string {
 	case !v.Task.IsRun(v.Worker):
 		return fmt.Sprintf("The job is running on worker %s. A handler process's log follows within seconds while you watch; other workers' logs appear when the attempt ends.", cmp.Or(v.Worker, "(unnamed)"))
 	case time.Since(v.Task.Since) >= uploadWait:
-		return "The job's run has sent no live log: it may be stopped, unreachable or an earlier release. The logs appear when the attempt ends."
+		return "The job's run has sent no live log: it may be stopped or unreachable. The logs appear when the attempt ends."
 	}
 	return ""
 }

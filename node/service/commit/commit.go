@@ -15,7 +15,7 @@ import (
 
 // Committer writes and reads jobs on behalf of clients. It is safe for concurrent use.
 type Committer struct {
-	Store *store.Store     // the whole store, not only the tables in use, because the field is part of the supported API
+	Store *store.Store
 	Pair  *peersync.Engine // replicates Store
 	Now   func() time.Time
 }

@@ -53,8 +53,7 @@ type Token struct {
 	sum [sha256.Size]byte // the SHA256 field, decoded
 }
 
-// tokenFile is the format of tokens.json. Monitor tokens have a list of their own, which the previous release
-// ignores. It would reject the whole file if Tokens had an unknown role.
+// tokenFile is the format of tokens.json. Monitor tokens are stored in a list of their own.
 type tokenFile struct {
 	Tokens   []Token `json:"tokens"`
 	Monitors []Token `json:"monitors,omitempty"`

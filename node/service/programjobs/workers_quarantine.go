@@ -7,7 +7,7 @@ import (
 )
 
 // revokeInterval is how often leases are compared with an unchanged list of quarantined workers. A peer that
-// is partitioned, or of an earlier release, still leases program jobs to such workers.
+// is partitioned still leases program jobs to such workers.
 const revokeInterval = time.Second
 
 // OrderQuarantine adds or lifts a quarantine; the parameter do says which. It returns after the leases of quarantined

@@ -73,14 +73,14 @@ func (p *testPair) pull(node, top int, key string) *Answer {
 	return a
 }
 
-// Earlier pulls may be unfinished or unreplicated, except beside a peer of release 0.9.0.
+// Earlier pulls may be unfinished or unreplicated, unless the peers ignore rivals.
 func TestBegin_returnsTheOldestResultsOfThePair(t *testing.T) {
 	tier.Slow(t)
 	for seed := range 9 {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			p, rng := newTestPair(t), rand.New(rand.NewPCG(uint64(seed), 0))
-			isOld := seed%3 == 0
-			p.peers[0].isOld, p.peers[1].isOld = isOld, isOld
+			ignoresRivals := seed%3 == 0
+			p.peers[0].ignoresRivals, p.peers[1].ignoresRivals = ignoresRivals, ignoresRivals
 			for range 15 {
 				p.complete(rng.IntN(2), 1+rng.IntN(6))
 			}
@@ -88,12 +88,12 @@ func TestBegin_returnsTheOldestResultsOfThePair(t *testing.T) {
 			for len(p.ids) > 0 {
 				keys := []string{"", strconv.Itoa(len(p.ids))}
 				a := p.pull(rng.IntN(2), 1+rng.IntN(9), keys[rng.IntN(2)])
-				if isOld || rng.IntN(2) == 0 {
+				if ignoresRivals || rng.IntN(2) == 0 {
 					if err := a.Settle(t.Context(), true); err != nil {
 						t.Fatal(err)
 					}
 				}
-				if isOld || rng.IntN(3) == 0 {
+				if ignoresRivals || rng.IntN(3) == 0 {
 					p.replicate()
 				}
 			}

@@ -15,10 +15,10 @@ import (
 // fakePeer answers immediately. If behind is set, it has not read this node's feed.
 type fakePeer struct {
 	*Node
-	behind bool
-	name   string
-	isOld  bool // runs release 0.9.0
-	calls  int
+	behind        bool
+	name          string
+	ignoresRivals bool
+	calls         int
 }
 
 func (o *fakePeer) HoldingPeer() string { return o.name }
@@ -29,7 +29,7 @@ func (o *fakePeer) MayTakeOver() string { return "" }
 func (o *fakePeer) First() bool         { return true }
 func (o *fakePeer) Pull(ctx context.Context, c peersync.PullCall) (peersync.PullReply, error) {
 	o.calls++
-	if o.isOld {
+	if o.ignoresRivals {
 		c.Rivals = nil
 	}
 	return o.Serve(ctx, c)

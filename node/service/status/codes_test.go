@@ -70,7 +70,7 @@ func TestProblems_adviceFollowsTheCodesWhateverTheText(t *testing.T) {
 	}
 }
 
-// These sentences have no codes, so commands of 0.17.0 match them.
+// These sentences have no codes, so 0.18.0's commands match them.
 func TestStatus_sentencesStayForReleasedCommands(t *testing.T) {
 	for got, want := range map[string]string{api.PausedForNow: "it cannot for now, and tries again by itself", blockedCause: "a blocked version"} {
 		if got != want {

@@ -3,7 +3,7 @@
 //
 //	status.go         Reader, which fills api.Status, and the readiness of a node
 //	problems.go       turns a status into problems; problem_rules.go defines how each interface treats them
-//	codes.go          the codes of the write problem and the space warning, also for older nodes
+//	codes.go          the codes of the write problem and the space warning
 //	programs.go       adds the program jobs by kind, and their forecast
 //	forecast.go       the forecast of hash jobs
 //	history.go        the history of the queue

@@ -193,7 +193,7 @@ func queueForecast(s *api.Status, o forecastInput) api.Forecast {
 // sum, because one process may count in both, and a node knows only the cores of its peer's hash workers.
 func DescribeWorkers(s *api.Status) string {
 	var parts []string
-	if n := max(s.AllKinds.ProgramWorkers, s.AllKinds.Workers); n > 0 { // an earlier release has only Workers
+	if n := max(s.AllKinds.ProgramWorkers, s.AllKinds.Workers); n > 0 {
 		parts = append(parts, jobs.Plural(n, "program worker"))
 	}
 	if s.Workers > 0 {

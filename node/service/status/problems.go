@@ -60,7 +60,7 @@ type Thresholds struct {
 // DefaultThresholds apply outside status --check.
 var DefaultThresholds = Thresholds{MaxLag: InFlight}
 
-// Problems judges a status, which may come from a node of an older release. It returns one problem for each cause.
+// Problems judges a status. It returns one problem for each cause.
 func Problems(s *api.Status, limits Thresholds) []*Problem {
 	var l problemList
 	l.checkStorage(s)

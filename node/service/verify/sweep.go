@@ -12,7 +12,7 @@ import (
 // A row does not record who computed its checkpoint. Only the lease table of the job's home knows that, until the job
 // moves or the node restarts. So each node sweeps its own stored jobs once when it learns of a quarantine, and restarts
 // the chains with an unknown author. The peer may learn of the quarantine much later. Until it confirms its own sweep,
-// the store drops the progress that comes from it, and no lease is adopted. A peer of 0.9.0 never confirms.
+// the store drops the progress that comes from it, and no lease is adopted.
 
 // sweeps counts the new quarantines that have passed each step, in order. Verifier.mu guards it.
 type sweeps struct {

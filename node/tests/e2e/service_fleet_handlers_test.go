@@ -46,7 +46,7 @@ func startHandlerFleet(t *testing.T, p *ec2Pair) *handlerFleet {
 	t.Helper()
 	harness.Need(t, false, "python3")
 	f := &handlerFleet{ec2Pair: p, dir: t.TempDir()}
-	f.prefix = []string{"env", "WORKMANAGER_FLEET_RUNS=handlers"} // an older release would refuse the flag
+	f.prefix = []string{"env", "WORKMANAGER_FLEET_RUNS=handlers"}
 	f.a, f.b = f.up("a"), f.up("b")
 	f.nodes = "https://" + f.b.Addr + ",https://" + f.a.Addr
 	harness.OutputIn(t, f.dir, `mkdir app; cp "$1" app`, jobstest.Path("web/clients/workmanager.py"))

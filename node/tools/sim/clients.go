@@ -195,7 +195,7 @@ func (w *world) changeJob(n *node) {
 		what, apply = "complete", func(j jobs.Job, at store.Clock) (jobs.Job, bool) {
 			j.Attempts++
 			j, changed := j.Complete(jobInput{j.V1, j.Iterations}.value(), at())
-			if changed && w.step%3 > 0 { // otherwise simulate a worker of an older release, which sends no checkpoints
+			if changed && w.step%3 > 0 { // otherwise simulate a worker that sends no checkpoints
 				j, _ = j.AddRungs(0, jobInput{j.V1, j.Iterations}.checkpoints(0, int(j.Keep)))
 			}
 			return j, changed
@@ -222,7 +222,7 @@ func (w *world) changeJob(n *node) {
 			if j.Home != n.name {
 				return j, false
 			}
-			w.job(j.ID).isDelivered = true // as in earlier releases, the result is marked as pulled and delivered at once
+			w.job(j.ID).isDelivered = true // the result is marked as pulled and delivered at once
 			return j.Pull()
 		}
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // Timings records when a worker ran each reported job, relative to the lease; an element is nil if
-// unknown. Timings are sent in api.HeaderTiming because earlier releases reject unknown JSON fields.
+// unknown. Timings are sent in api.HeaderTiming.
 type Timings []*jobs.Timing
 
 // At returns the timing of the i-th report, or nil.

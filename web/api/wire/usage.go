@@ -9,8 +9,7 @@ import (
 	"workmanager/web/api"
 )
 
-// Usages has the usage of each reported job. Like Timings, Usages are sent in a header, api.HeaderUsage,
-// which earlier releases ignore.
+// Usages has the usage of each reported job. Like Timings, Usages are sent in a header, api.HeaderUsage.
 type Usages []jobs.Usage
 
 // maxExactInteger is the largest integer that every client decodes exactly from JSON.

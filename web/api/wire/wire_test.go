@@ -386,7 +386,7 @@ func typicalLeases(n int) ([]jobs.Lease, api.LeaseReply) {
 	return leases, api.LeaseReply{TTL: 7, Nodes: []string{"http://10.0.0.1:5000", "http://10.0.0.2:5000"}}
 }
 
-// An earlier release encodes with encoding/json. Its output must take the fast path too.
+// The output of encoding/json must take the fast path too.
 func TestRead_usualTextNeedsNoFallback(t *testing.T) {
 	worker, batch, indexes := typicalBatch(5)
 	batch[0].Ticket = "AAAAAAAAAAAAAAAAAAAAAA"

@@ -91,8 +91,8 @@ func (r *Rotation) Next() (Target, time.Duration) {
 	return next, targetWait
 }
 
-// Record stores the outcome of a request, and normally returns err. A node refuses a list of kinds if it is of an
-// earlier release, or if the token may lease other clients' jobs (--serves) of some of the kinds but not of all. Record
+// Record stores the outcome of a request, and normally returns err. A node refuses a list of kinds if the token may
+// lease other clients' jobs (--serves) of some of the kinds but not of all. Record
 // then returns nil, and the rotation requests one kind at a time for fallbackTime.
 func (r *Rotation) Record(t Target, leased int, err error) error {
 	r.mu.Lock()

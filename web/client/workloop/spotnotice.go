@@ -5,8 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// HeaderSpotNotice marks the requests of a worker whose instance is about to end. It is a header because nodes of 0.10.0
-// reject unknown fields.
+// HeaderSpotNotice marks the requests of a worker whose instance is about to end.
 const HeaderSpotNotice = "Workmanager-Spot-Notice"
 
 type spotNoticeKey struct{}

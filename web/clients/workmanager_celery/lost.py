@@ -1,7 +1,7 @@
 """Ends the results of abandoned jobs: those that a node has failed because their workers were lost or crashed.
 
 Every worker submits a cleanup job to the kind of each abandoned job. Its key makes these one job, and its lease
-chooses the worker that stores the failure. It has no copy of the message, which an older worker would run.
+chooses the worker that stores the failure. It has no copy of the message.
 """
 
 from __future__ import annotations

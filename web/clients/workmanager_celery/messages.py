@@ -18,7 +18,7 @@ KIND_PREFIX = "celery."
 REVOKED_KIND = "celery-revoked"
 CONTROL_KIND = "celery-control"  # has no jobs; a worker asks for it to show that it answers commands itself
 
-_LABEL_HEADER = "workmanager_label"  # a sender before 0.8.0 cannot terminate a task that has it
+_LABEL_HEADER = "workmanager_label"
 _MAX_KIND_LENGTH = 63
 _MAX_NAME_BYTES = 255
 _MAX_ID_BYTES = 200  # leaves room in the name for the task and the number of a retry

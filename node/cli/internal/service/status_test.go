@@ -138,7 +138,7 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		"cut off":                {func(s *api.Status) { s.State, s.Peer.Session = api.NodeAlone, "down" }, []string{"a alone 2 "}, "leases no jobs"},
 		"comparison failed":      {func(s *api.Status) { s.Peer.Compare.Error = "b stopped" }, []string{"failed: b stopped"}, ""},
 		"a worker at both nodes": {func(s *api.Status) { s.Workers, s.State = 2, api.NodeCurrent }, []string{"a in sync 2"}, "3 cores"},
-		"a peer of 0.9.0":        {func(s *api.Status) { s.Workers = 3 }, []string{"see the status of node b"}, ""},
+		"no state":               {func(s *api.Status) { s.Workers = 3 }, []string{"see the status of node b"}, ""},
 		"a worker at the peer": {func(s *api.Status) {
 			s.Workers, s.State = 3, api.NodeCurrent
 			s.WorkerList = append(s.WorkerList, api.WorkerStatus{Name: "far", Node: "b", Cores: 1})

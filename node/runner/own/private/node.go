@@ -277,7 +277,7 @@ func (n *Node) describeHost() string {
 
 	r := n.owner.self
 	r.pid = pid
-	listOtherRecords, _, _ := n.owner.listOtherRecords() // a process of an earlier release has no record
+	listOtherRecords, _, _ := n.owner.listOtherRecords()
 	if i := slices.IndexFunc(listOtherRecords, func(r record) bool { return r.pid == pid }); i >= 0 {
 		r = listOtherRecords[i]
 	} else if !isAlive(pid) {

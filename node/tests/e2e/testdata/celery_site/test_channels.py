@@ -51,7 +51,7 @@ def failing_channels(error: Exception) -> Any:
 
 @contextlib.contextmanager
 def listed(name: str, *kinds: str) -> Iterator[None]:
-    """List a worker as that of 0.7.0 does, with any further kinds."""
+    """List a worker that asks for revocations, and for any further kinds."""
     handlers = dict.fromkeys([messages.REVOKED_KIND, *kinds], print)
     stop = threading.Event()
     with workmanager.Client() as client, ThreadPoolExecutor() as threads:

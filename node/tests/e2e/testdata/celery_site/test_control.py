@@ -372,7 +372,7 @@ class ControlTest(unittest.TestCase):
         self.start_blocking_task()
         self.assertEqual(control.find_workers({}), {WORKER})
         listening = private.list_kinds(clients.current(), kind=messages.CONTROL_KIND)
-        self.assertEqual(control._workers_of(listening), {WORKER})  # or a sender of 0.17.0 answers its pings
+        self.assertEqual(control._workers_of(listening), {WORKER})
 
     def test_probe_does_not_list_all_kinds(self) -> None:
         support.wait_for(lambda: control.find_workers({}) == {WORKER})

@@ -214,7 +214,7 @@ class StartTest(NodeTest):
 
     @contextlib.contextmanager
     def answering_starts(self, *statuses):
-        """Make the node refuse the first starts, as an earlier release does, but with the given statuses."""
+        """Make the node refuse the first starts with the given statuses."""
         try_nodes, statuses = self.client._transport.request, list(statuses)
 
         def intercept(request, **options):
