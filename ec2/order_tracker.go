@@ -14,20 +14,23 @@ type orderTracker struct {
 	byInstance map[string]operatorOrder
 }
 
-// operatorOrder is a stored order. since is when this node stopped seeing both the order's instance and its worker. It is
-// zero while the node sees either.
+// operatorOrder is a stored order. unseenSince is when this node stopped seeing both the order's instance and its worker.
+// It is zero while the node sees either.
 type operatorOrder struct {
-	do            Verb
-	since         time.Time
+	verb          Verb
+	unseenSince   time.Time
 	isInterrupted bool // see ReportSpotNotice
 }
 
 // add stores an operator's order. An order to terminate cannot be revoked.
-func (t *orderTracker) add(id string, do Verb) {
-	if was := t.byInstance[id].do; was == do || was == Terminate || was == "" && len(t.byInstance) >= maxOrders {
+func (t *orderTracker) add(id string, verb Verb) {
+	stored := t.byInstance[id].verb
+	isOverLimit := stored == "" && len(t.byInstance) >= maxOrders
+	if stored == verb || stored == Terminate || isOverLimit {
 		return
 	}
-	t.byInstance[id] = operatorOrder{do: do}
+
+	t.byInstance[id] = operatorOrder{verb: verb}
 	t.wakeSoon()
 }
 
@@ -39,13 +42,13 @@ func (t *orderTracker) addSpotNotice(id string) {
 	}
 }
 
-// spotNotice marks an order in sharedState.Asked.
+// spotNotice marks an order in sharedState.Orders.
 const spotNotice Verb = "notice"
 
-// format returns sharedState.Asked.
+// format returns sharedState.Orders.
 func (t *orderTracker) format() (all []string) {
 	for id, o := range inOrder(t.byInstance) {
-		all = append(all, id+" "+string(o.do))
+		all = append(all, id+" "+string(o.verb))
 		if o.isInterrupted {
 			all = append(all, id+" "+string(spotNotice))
 		}
@@ -56,13 +59,13 @@ func (t *orderTracker) format() (all []string) {
 // merge stores the result of format.
 func (t *orderTracker) merge(all []string) {
 	for _, text := range all {
-		id, do, _ := strings.Cut(text, " ")
+		id, verb, _ := strings.Cut(text, " ")
 		if m := t.inventory.machines[id]; m != nil && m.isDead() {
 			continue
 		}
-		switch do := Verb(do); do {
+		switch verb := Verb(verb); verb {
 		case Drain, Terminate:
-			t.add(id, do)
+			t.add(id, verb)
 		case spotNotice:
 			t.addSpotNotice(id)
 		}
@@ -71,17 +74,17 @@ func (t *orderTracker) merge(all []string) {
 
 // dropOld drops the orders for instances that have ended, or that have been unknown for longer than registerLimit.
 func (t *orderTracker) dropOld(now time.Time) {
-	for id, a := range t.byInstance {
+	for id, o := range t.byInstance {
 		switch m := t.inventory.machines[id]; {
 		case m != nil && m.isDead():
 			delete(t.byInstance, id)
 		case m != nil || t.inventory.hasWorker(id):
-			a.since = time.Time{}
-			t.byInstance[id] = a
-		case a.since.IsZero():
-			a.since = now
-			t.byInstance[id] = a
-		case now.Sub(a.since) > registerLimit:
+			o.unseenSince = time.Time{}
+			t.byInstance[id] = o
+		case o.unseenSince.IsZero():
+			o.unseenSince = now
+			t.byInstance[id] = o
+		case now.Sub(o.unseenSince) > registerLimit:
 			delete(t.byInstance, id)
 		}
 	}

@@ -67,7 +67,7 @@ type Node struct {
 	now           func() time.Time
 	store         *store.Store
 	queue         *hashjobs.Queue
-	tasks         *programjobs.Tasks
+	tasks         *programjobs.Queue
 	browser       *browse.Browser
 	pair          *peersync.Engine
 	handover      *handoverMark

@@ -22,8 +22,9 @@ type client struct {
 }
 
 const (
-	findTimeout  = 500 * time.Millisecond
-	stealTimeout = 2 * time.Second
+	findTimeout = 500 * time.Millisecond
+	// callTimeout bounds a call that the peer answers at once.
+	callTimeout = 2 * time.Second
 	// maxSteal bounds the jobs that one fetch asks for.
 	maxSteal = 2048
 	// maxReply bounds a response: 100,000 results are about 20 MB.

@@ -70,7 +70,7 @@ func (dispatchCall) MaxBody() int64 { return 8 << 20 }
 func (cl *client) Admit(ctx context.Context, requested, released []replica.Permit) []replica.Admission {
 	if len(requested)+len(released) > 0 && cl.peer.Connected() {
 		var admissions []replica.Admission
-		err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/admit", admitCall{cl.net.caller, requested, released}, &admissions)
+		err := cl.net.call(ctx, callTimeout, http.MethodPost, "/peer/admit", admitCall{cl.net.caller, requested, released}, &admissions)
 		if err == nil && len(admissions) == len(requested) {
 			return admissions
 		}
@@ -84,7 +84,7 @@ func (cl *client) Claim(ctx context.Context, claims []replica.Claim) (first []bo
 	if len(claims) == 0 || !cl.peer.Connected() || cl.pair.IsArbiter() {
 		return nil
 	}
-	if err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/claim", claimCall{cl.net.caller, claims}, &first); err != nil || len(first) != len(claims) {
+	if err := cl.net.call(ctx, callTimeout, http.MethodPost, "/peer/claim", claimCall{cl.net.caller, claims}, &first); err != nil || len(first) != len(claims) {
 		return nil
 	}
 	return first
@@ -92,7 +92,7 @@ func (cl *client) Claim(ctx context.Context, claims []replica.Claim) (first []bo
 
 // Exchange sends this node's Dispatch and returns the peer's.
 func (cl *client) Exchange(ctx context.Context, ours Dispatch) (theirs Dispatch, err error) {
-	err = cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/dispatch", dispatchCall{cl.net.caller, ours}, &theirs)
+	err = cl.net.call(ctx, callTimeout, http.MethodPost, "/peer/dispatch", dispatchCall{cl.net.caller, ours}, &theirs)
 	return theirs, err
 }
 

@@ -37,7 +37,7 @@ type fetchReply struct {
 // Fetch calls the peer's GiveWanted, and waits for the moved rows until ctx is done.
 func (e *Engine) Fetch(ctx context.Context, f Fetch) (int, hashlease.Heads, error) {
 	var out fetchReply
-	err := e.net.call(ctx, stealTimeout, http.MethodPost, "/peer/fetch", fetchCall{e.net.caller, f}, &out)
+	err := e.net.call(ctx, callTimeout, http.MethodPost, "/peer/fetch", fetchCall{e.net.caller, f}, &out)
 	if err != nil {
 		if !errors.Is(err, ErrNoPeer) {
 			e.mon.warn("fetch", "cannot move jobs from the peer; will retry", "err", err)
@@ -61,7 +61,7 @@ func (s *server) serveFetch(w http.ResponseWriter, r *http.Request) {
 			c.Wants[i].Jobs = min(c.Wants[i].Jobs, maxSteal)
 		}
 		// Finish the move even if the caller has stopped waiting, or no job would ever leave a slow disk.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stealTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 		defer cancel()
 		moved, heads, err := host.GiveWanted(ctx, c.Node, c.Fetch)
 		return fetchReply{moved, s.store.Head(), heads}, err
@@ -80,7 +80,7 @@ func (*reportCall) MaxBody() int64 { return maxReply }
 // Forward calls the peer's ReportHere.
 func (cl *client) Forward(ctx context.Context, w jobs.Worker, batch []jobs.Report) ([]jobs.Verdict, error) {
 	var verdicts []jobs.Verdict
-	err := cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/report", reportCall{cl.net.caller, w, batch}, &verdicts)
+	err := cl.net.call(ctx, callTimeout, http.MethodPost, "/peer/report", reportCall{cl.net.caller, w, batch}, &verdicts)
 	if err == nil && len(verdicts) != len(batch) {
 		err = errInvalidResponse
 	}

@@ -23,7 +23,7 @@ func (orderCall) MaxBody() int64 { return 8 << 20 }
 // The error wraps ErrNoPeer if the peer does not respond.
 func (e *Engine) AskOrder(ctx context.Context, questions []replica.OrderQuestion) ([]replica.OrderAnswer, error) {
 	var answers []replica.OrderAnswer
-	if err := e.net.call(ctx, stealTimeout, http.MethodPost, "/peer/order", orderCall{e.net.caller, questions}, &answers); err != nil {
+	if err := e.net.call(ctx, callTimeout, http.MethodPost, "/peer/order", orderCall{e.net.caller, questions}, &answers); err != nil {
 		return nil, err
 	}
 	if len(answers) != len(questions) {

@@ -26,7 +26,7 @@ type runsCall struct {
 
 // ExchangeRuns sends this node's Runs and returns the peer's.
 func (cl *client) ExchangeRuns(ctx context.Context, ours Runs) (theirs Runs, err error) {
-	err = cl.net.call(ctx, stealTimeout, http.MethodPost, "/peer/runs", runsCall{cl.net.caller, ours}, &theirs)
+	err = cl.net.call(ctx, callTimeout, http.MethodPost, "/peer/runs", runsCall{cl.net.caller, ours}, &theirs)
 	return theirs, err
 }
 

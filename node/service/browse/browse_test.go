@@ -20,7 +20,7 @@ import (
 type fixture struct {
 	*Browser
 	t          testing.TB
-	tasks      *programjobs.Tasks
+	tasks      *programjobs.Queue
 	alice, bob context.Context
 	now        time.Time
 	submitted  int

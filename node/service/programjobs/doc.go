@@ -3,7 +3,7 @@
 // access checks, and the coordination with the other node, the peer. A job's kind is the name by which
 // workers ask for jobs.
 //
-// New (tasks.go) builds the parts in the order below, and Tasks.Run does their periodic work. A part
+// New (queue.go) builds the parts in the order below, and Queue.Run does their periodic work. A part
 // refers only to those above it. The store and the replication engine are built before the parts, and call
 // them through Hooks (hooks.go). Package programjobstest builds all of these for a test.
 //

@@ -27,8 +27,8 @@ func (d *Dispatcher) Queues() int {
 }
 
 // TableSizes returns the number of entries in each table in memory.
-func (t *Tasks) TableSizes() map[string]int {
-	ws, d := t.Workers, t.Dispatcher
+func (q *Queue) TableSizes() map[string]int {
+	ws, d := q.Workers, q.Dispatcher
 	d.claimsMu.Lock()
 	defer d.claimsMu.Unlock()
 	ws.mu.Lock()

@@ -14,7 +14,7 @@ type peerCalls interface {
 	peersync.OrderConfirmer
 }
 
-// Hooks forwards calls from the store and the replication engine to a Tasks, which is created after both. The store
+// Hooks forwards calls from the store and the replication engine to a Queue, which is created after both. The store
 // may call it at any time, but the engine must not serve before New.
 type Hooks struct {
 	// Both fields are nil until New.

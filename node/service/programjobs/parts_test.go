@@ -15,7 +15,7 @@ import (
 	peersync "workmanager/sync"
 )
 
-// These tests build a part without Tasks, and give it only the parts of the store that it needs.
+// These tests build a part without a Queue, and give it only the parts of the store that it needs.
 
 type noQuarantines struct{ commit.QuarantineList }
 

@@ -138,7 +138,7 @@ func (f *fixture) site() programjobstest.Site {
 			jobstest.Check(f.t, f.store.TaskTable.SortFair(f.t.Context()))
 		}
 	}
-	return programjobstest.Site{Nodes: []*programjobs.Tasks{f.Tasks}, Now: f.clock, Sleep: sleep, Hold: f.HoldRequest}
+	return programjobstest.Site{Nodes: []*programjobs.Queue{f.Queue}, Now: f.clock, Sleep: sleep, Hold: f.HoldRequest}
 }
 
 // matrix is the seed of the loads.

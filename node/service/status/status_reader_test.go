@@ -20,7 +20,7 @@ import (
 type fixture struct {
 	*Reader
 	t      *testing.T
-	tasks  *programjobs.Tasks
+	tasks  *programjobs.Queue
 	now    time.Time
 	fleet  api.FleetStatus
 	lastID byte

@@ -28,7 +28,7 @@ type testNode struct {
 	now    func() time.Time
 	store  *store.Store
 	queue  *hashjobs.Queue
-	tasks  *programjobs.Tasks
+	tasks  *programjobs.Queue
 	pair   *peersync.Engine
 	api    *server.Server
 	status *status.Reader

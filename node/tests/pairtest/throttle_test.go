@@ -21,7 +21,7 @@ func TestThrottle_atAPair(t *testing.T) {
 			t.Run(fmt.Sprint(load.Name, ",seed", seed), func(t *testing.T) {
 				t.Parallel()
 				err := runVirtualPair(t, int(seed), func(p *virtualPair) {
-					site := programjobstest.Site{Nodes: []*programjobs.Tasks{p.x.tasks, p.y.tasks}, Now: time.Now, Sleep: p.sleep}
+					site := programjobstest.Site{Nodes: []*programjobs.Queue{p.x.tasks, p.y.tasks}, Now: time.Now, Sleep: p.sleep}
 					load.Check(p.t, site, seed, pairBounds[load.Name])
 				})
 				if err != nil {

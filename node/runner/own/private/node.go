@@ -277,9 +277,9 @@ func (n *Node) describeHost() string {
 
 	r := n.owner.self
 	r.pid = pid
-	listOtherRecords, _, _ := n.owner.listOtherRecords()
-	if i := slices.IndexFunc(listOtherRecords, func(r record) bool { return r.pid == pid }); i >= 0 {
-		r = listOtherRecords[i]
+	others, _, _ := n.owner.listOtherRecords()
+	if i := slices.IndexFunc(others, func(r record) bool { return r.pid == pid }); i >= 0 {
+		r = others[i]
 	} else if !isAlive(pid) {
 		r.host = "another host"
 	}

@@ -67,7 +67,7 @@ func Inputs(seed uint64, n int, every, takes time.Duration, bad float64) []Input
 
 // Site is the nodes that run a Load, and their clock.
 type Site struct {
-	Nodes []*programjobs.Tasks
+	Nodes []*programjobs.Queue
 	Now   func() time.Time
 	Sleep func(time.Duration)
 	// Hold, if not nil, makes a worker count as waiting in a long poll until end is called.

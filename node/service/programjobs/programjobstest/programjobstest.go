@@ -20,7 +20,7 @@ type Node struct {
 	Store  *store.Store
 	Commit *commit.Committer
 	Queue  *hashjobs.Queue
-	Tasks  *programjobs.Tasks
+	Tasks  *programjobs.Queue
 }
 
 // Open builds a node in dir, in the same order as node.New. opt.Now is its clock, and cfg needs only the

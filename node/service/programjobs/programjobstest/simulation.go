@@ -37,7 +37,7 @@ type simulation struct {
 	open      int // the jobs that the simulation waits for
 	indexOf   map[jobs.ID]int
 	isHealthy map[string]bool             // by worker name
-	hasWarned map[*programjobs.Tasks]bool // the nodes that have set a worker aside
+	hasWarned map[*programjobs.Queue]bool // the nodes that have set a worker aside
 	result    Result
 }
 
@@ -82,7 +82,7 @@ func (w *simulatedWorker) nameAt(now time.Duration) string {
 func (l Load) run(tb testing.TB, site Site, seed uint64) Result {
 	s := &simulation{
 		Load: l, Site: site, tb: tb, ctx: tb.Context(), rng: rand.New(rand.NewPCG(seed, 1)),
-		indexOf: map[jobs.ID]int{}, isHealthy: map[string]bool{}, hasWarned: map[*programjobs.Tasks]bool{},
+		indexOf: map[jobs.ID]int{}, isHealthy: map[string]bool{}, hasWarned: map[*programjobs.Queue]bool{},
 	}
 	var workers []*simulatedWorker
 	for i, w := range l.Workers {
@@ -171,7 +171,7 @@ func (s *simulation) turnOf(w *simulatedWorker) int {
 	return int(s.now/w.SwitchEvery) % 2
 }
 
-func (s *simulation) nodeOf(w *simulatedWorker) *programjobs.Tasks {
+func (s *simulation) nodeOf(w *simulatedWorker) *programjobs.Queue {
 	if w.SwitchEvery > 0 {
 		return s.Nodes[s.turnOf(w)%len(s.Nodes)]
 	}
@@ -256,7 +256,7 @@ func (s *simulation) ask(w *simulatedWorker) {
 }
 
 // start begins an attempt, and decides its outcome.
-func (s *simulation) start(w *simulatedWorker, node *programjobs.Tasks, l *jobs.TaskLease) {
+func (s *simulation) start(w *simulatedWorker, node *programjobs.Queue, l *jobs.TaskLease) {
 	w.leasedAt = s.now
 	if w.Loses > 0 && s.rng.Float64() < w.Loses {
 		_, err := node.Dispatcher.Renew(s.ctx, l.Ticket, lostLeaseTTL, -1)

@@ -47,9 +47,9 @@ type Config struct {
 	Log *slog.Logger
 }
 
-// Tasks builds the parts, and runs their periodic work. Callers use the parts directly. A part refers only to those
-// listed above it, and never to Tasks.
-type Tasks struct {
+// Queue builds the parts, and runs their periodic work. Callers use the parts directly. A part refers only to those
+// listed above it, and never to Queue.
+type Queue struct {
 	Catalog    *Catalog
 	Blobs      *Blobs
 	Workers    *Workers
@@ -63,108 +63,108 @@ type Tasks struct {
 }
 
 // New builds the parts, and binds h to them.
-func New(cfg Config, h *Hooks) *Tasks {
+func New(cfg Config, h *Hooks) *Queue {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	peer := newPeerView(&cfg)
-	t := &Tasks{cfg: cfg, expirer: newExpirer(&cfg)}
-	t.Catalog = newCatalog(&cfg)
-	t.Blobs = newBlobs(&cfg)
-	t.Workers = newWorkers(&cfg, t.Catalog, peer)
-	t.Dispatcher = newDispatcher(&cfg, t.Catalog, t.Workers, peer)
-	t.Registrar = newRegistrar(&cfg, t.Catalog, t.Dispatcher.Submit)
-	t.Runs = newRuns(&cfg)
-	t.Cron = newCron(&cfg, t.Catalog, t.Blobs, t.Dispatcher.Submit, t.Registrar.withdraw)
+	q := &Queue{cfg: cfg, expirer: newExpirer(&cfg)}
+	q.Catalog = newCatalog(&cfg)
+	q.Blobs = newBlobs(&cfg)
+	q.Workers = newWorkers(&cfg, q.Catalog, peer)
+	q.Dispatcher = newDispatcher(&cfg, q.Catalog, q.Workers, peer)
+	q.Registrar = newRegistrar(&cfg, q.Catalog, q.Dispatcher.Submit)
+	q.Runs = newRuns(&cfg)
+	q.Cron = newCron(&cfg, q.Catalog, q.Blobs, q.Dispatcher.Submit, q.Registrar.withdraw)
 
-	h.dispatcher = t.Dispatcher
+	h.dispatcher = q.Dispatcher
 	h.peerCalls = struct {
 		*Dispatcher
 		*Runs
-	}{t.Dispatcher, t.Runs}
-	return t
+	}{q.Dispatcher, q.Runs}
+	return q
 }
 
 // Queries returns the handlers of the peer's queries, by topic.
-func (t *Tasks) Queries() map[string]peersync.QueryHandler {
+func (q *Queue) Queries() map[string]peersync.QueryHandler {
 	return map[string]peersync.QueryHandler{
-		uploadTopic:   t.Blobs.openUpload,
-		scheduleTopic: peersync.JSONHandler(t.Cron.serveVersion),
-		holdersTopic:  peersync.JSONHandler(t.Dispatcher.serveHolders),
+		uploadTopic:   q.Blobs.openUpload,
+		scheduleTopic: peersync.JSONHandler(q.Cron.serveVersion),
+		holdersTopic:  peersync.JSONHandler(q.Dispatcher.serveHolders),
 	}
 }
 
 // Run calls Step periodically and exchanges state with the peer, until ctx is done.
-func (t *Tasks) Run(ctx context.Context) error {
+func (q *Queue) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { runEvery(ctx, stepInterval/2, func() { t.Dispatcher.exchangeIfDue(ctx) }) })
-	wg.Go(func() { t.Runs.forwardHeartbeats(ctx) })
-	wg.Go(func() { t.Cron.fireSlots(ctx) })
-	wg.Go(func() { t.Cron.watchFailing(ctx) })
-	wg.Go(func() { runEvery(ctx, stepInterval, func() { t.sortFair(ctx) }) })
-	wg.Go(func() { runEvery(ctx, stepInterval, func() { t.expireBlobs(ctx) }) })
+	wg.Go(func() { runEvery(ctx, stepInterval/2, func() { q.Dispatcher.exchangeIfDue(ctx) }) })
+	wg.Go(func() { q.Runs.forwardHeartbeats(ctx) })
+	wg.Go(func() { q.Cron.fireSlots(ctx) })
+	wg.Go(func() { q.Cron.watchFailing(ctx) })
+	wg.Go(func() { runEvery(ctx, stepInterval, func() { q.sortFair(ctx) }) })
+	wg.Go(func() { runEvery(ctx, stepInterval, func() { q.expireBlobs(ctx) }) })
 	// Reading the clock separately keeps a slow Step from looking like a frozen process.
-	wg.Go(func() { runEvery(ctx, stepInterval, func() { t.expirer.freezes.observe(t.cfg.Now) }) })
+	wg.Go(func() { runEvery(ctx, stepInterval, func() { q.expirer.freezes.observe(q.cfg.Now) }) })
 	runEvery(ctx, stepInterval, func() {
-		if err := t.stepLeases(ctx); err != nil && ctx.Err() == nil && t.cfg.Store.Leases.Err() == nil {
-			t.cfg.Log.Warn("cannot check the leases of program jobs; will retry", "err", err)
+		if err := q.stepLeases(ctx); err != nil && ctx.Err() == nil && q.cfg.Store.Leases.Err() == nil {
+			q.cfg.Log.Warn("cannot check the leases of program jobs; will retry", "err", err)
 		}
 	})
 	return nil
 }
 
 // sortFair is not part of Step, because sorting a large backlog takes seconds.
-func (t *Tasks) sortFair(ctx context.Context) {
-	table := t.cfg.Store.TaskTable
+func (q *Queue) sortFair(ctx context.Context) {
+	table := q.cfg.Store.TaskTable
 	if err := table.SortFair(ctx); err != nil && ctx.Err() == nil && table.Err() == nil {
-		t.cfg.Log.Warn("cannot sort the jobs of a fair kind; will retry", "err", err)
+		q.cfg.Log.Warn("cannot sort the jobs of a fair kind; will retry", "err", err)
 	}
 }
 
 // expireBlobs runs apart from stepLeases, so that many old outputs do not delay the expiry of a lease.
-func (t *Tasks) expireBlobs(ctx context.Context) {
-	if err := t.Blobs.expire(ctx); err != nil && ctx.Err() == nil && t.cfg.Store.Leases.Err() == nil {
-		t.cfg.Log.Warn("cannot delete expired outputs; will retry", "err", err)
+func (q *Queue) expireBlobs(ctx context.Context) {
+	if err := q.Blobs.expire(ctx); err != nil && ctx.Err() == nil && q.cfg.Store.Leases.Err() == nil {
+		q.cfg.Log.Warn("cannot delete expired outputs; will retry", "err", err)
 	}
 }
 
 // Step does the periodic work of the parts once. Above all, it expires leases, retry delays, blobs and
 // unused uploads.
-func (t *Tasks) Step(ctx context.Context) error {
-	return errors.Join(t.stepLeases(ctx), t.Blobs.expire(ctx))
+func (q *Queue) Step(ctx context.Context) error {
+	return errors.Join(q.stepLeases(ctx), q.Blobs.expire(ctx))
 }
 
 // stepLeases is Step without the expiry of blobs.
-func (t *Tasks) stepLeases(ctx context.Context) error {
-	t.cfg.Store.Blobs.ExpireUploads()
-	t.Workers.prune()
-	t.Dispatcher.prune()
-	t.Runs.saveLaunches(ctx) // stores how each "workmanager run" started its programs
-	pair := t.cfg.Commit.Pair
+func (q *Queue) stepLeases(ctx context.Context) error {
+	q.cfg.Store.Blobs.ExpireUploads()
+	q.Workers.prune()
+	q.Dispatcher.prune()
+	q.Runs.saveLaunches(ctx) // stores how each "workmanager run" started its programs
+	pair := q.cfg.Commit.Pair
 	if pair.Behind() != nil {
-		return t.stepWhileBehind(ctx)
+		return q.stepWhileBehind(ctx)
 	}
 	if !pair.MayLease() { // another node has this node's name
 		return nil
 	}
-	return errors.Join(t.Dispatcher.step(ctx), t.Workers.step(ctx), t.expirer.expireLeases(ctx))
+	return errors.Join(q.Dispatcher.step(ctx), q.Workers.step(ctx), q.expirer.expireLeases(ctx))
 }
 
 // stepWhileBehind is stepLeases for a node that is behind, and so may not know of the renewals and reports that the peer has
 // received. It ends no lease and fails no job.
-func (t *Tasks) stepWhileBehind(ctx context.Context) error {
-	t.Dispatcher.Ready("", "") // ends the long polls, so that the workers switch to the peer
-	if t.cfg.Commit.Pair.IsRecovering() {
-		t.expirer.recordOutage()
+func (q *Queue) stepWhileBehind(ctx context.Context) error {
+	q.Dispatcher.Ready("", "") // ends the long polls, so that the workers switch to the peer
+	if q.cfg.Commit.Pair.IsRecovering() {
+		q.expirer.recordOutage()
 	} else {
-		t.expirer.freezes.recordCatchUp()
+		q.expirer.freezes.recordCatchUp()
 	}
-	return t.Dispatcher.limiters.step(ctx)
+	return q.Dispatcher.limiters.step(ctx)
 }
 
 // Stop ends all long polls, and refuses new rounds of leases. Those that have begun continue.
-func (t *Tasks) Stop() { t.Dispatcher.stop() }
+func (q *Queue) Stop() { q.Dispatcher.stop() }
 
 // runEvery calls f at each interval until ctx is done.
 func runEvery(ctx context.Context, interval time.Duration, f func()) {

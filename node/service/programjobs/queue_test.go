@@ -18,9 +18,9 @@ import (
 	"workmanager/node/service/programjobs/programjobstest"
 )
 
-// fixture has the parts of a Tasks on a real store, with a fake clock.
+// fixture has the parts of a Queue on a real store, with a fake clock.
 type fixture struct {
-	*programjobs.Tasks
+	*programjobs.Queue
 	*programjobs.Catalog
 	*programjobs.Blobs
 	*programjobs.Workers
@@ -75,7 +75,7 @@ func (f *fixture) open(isPrivate bool) {
 }
 
 func (f *fixture) use(n *programjobstest.Node) {
-	f.Tasks, f.queue, f.store = n.Tasks, n.Queue, n.Store
+	f.Queue, f.queue, f.store = n.Tasks, n.Queue, n.Store
 	f.Catalog, f.Blobs, f.Workers = n.Tasks.Catalog, n.Tasks.Blobs, n.Tasks.Workers
 	f.Dispatcher, f.Registrar, f.Runs = n.Tasks.Dispatcher, n.Tasks.Registrar, n.Tasks.Runs
 }
