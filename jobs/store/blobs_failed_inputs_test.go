@@ -119,3 +119,23 @@ func TestExpireBlobs_oldInputsYieldToALaterShortage(t *testing.T) {
 		})
 	}
 }
+
+// YieldInputs finds the rows outside the transaction that deletes their inputs.
+func TestDeleteSpared_keepsTheInputOfAJobRetriedMeanwhile(t *testing.T) {
+	s := newDefaultKeepStore(t)
+	input := "input"
+	retried, failed := s.fail("ann", input), s.fail("ann", "other")
+	s.expireAfter(DefaultKeep + time.Second)
+	rows := jobstest.Must(s.Leases.findSpared(t.Context(), allOwners, 10))
+	if len(rows) != 2 {
+		t.Fatalf("got %d spared rows, want 2", len(rows))
+	}
+
+	retry := func(j jobs.Job, at Clock) (jobs.Job, bool) { return j.Retry(at()) }
+	jobstest.Must(s.JobTable.Record(t.Context(), []Fact{{ID: retried, Apply: retry}}))
+	deleteSpared := func(w *writer, rows []int64) (int, error) { return w.jobs.deleteSpared(rows) }
+	jobstest.Must(s.Leases.changeInBackground(t.Context(), rows, deleteSpared))
+
+	s.wantBlob(retried, "input", &input)
+	s.wantBlob(failed, "input", nil)
+}

@@ -47,3 +47,22 @@ func TestIsWitness(t *testing.T) {
 		}
 	}
 }
+
+// The search for a witness holds no lock, so the streak may end before its result arrives.
+func TestConfirmStreak_ignoresTheWitnessOfAnEndedStreak(t *testing.T) {
+	key := recordKey{worker: "w", kind: "k"}
+	r := &record{streak: streak{state: throttled, since: recordEpoch}}
+	ws := &Workers{}
+	ws.confirmStreak(key, recordEpoch, 0) // the record has expired
+
+	ws.records = map[recordKey]*record{key: r}
+	ws.confirmStreak(key, recordEpoch.Add(-time.Minute), 0)
+	if r.state != throttled {
+		t.Errorf("after the witness of an earlier streak: got state %d, want throttled", r.state)
+	}
+
+	ws.confirmStreak(key, recordEpoch, 0)
+	if r.state != confirmed {
+		t.Errorf("after its own witness: got state %d, want confirmed", r.state)
+	}
+}
