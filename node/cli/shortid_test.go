@@ -95,23 +95,18 @@ func TestShortID_everyCommandUsesTheOnlyMatchOrNoJob(t *testing.T) {
 			"unknown":   {short, &lookupNode{}, ""},
 			"ambiguous": {short, &lookupNode{bySuffix: []string{match, twin}}, newest},
 			"large":     {short, &lookupNode{bySuffix: []string{match}, timesOut: true}, newest},
-			"old node":  {short, &lookupNode{bySuffix: []string{other}}, ""},
 			"timeout":   {short, &lookupNode{timesOut: true}, ""},
 		} {
 			server := httptest.NewServer(tc.node)
 			code, _, stderr := liveNode(server.URL).run(t, strings.Fields(strings.Replace(line, "ID", tc.arg, 1))...)
 			server.Close()
 			used, _ := tc.node.used.Load().(string)
-			wantCode := term.ExitUsage
-			if name == "old node" { // it ignores the filter, which is not the user's mistake
-				wantCode = term.ExitFailed
-			}
 
 			switch {
 			case !strings.Contains(used, tc.want):
 				t.Errorf("%s, %s: requested %q, want job %s: %s", line, name, used, tc.want, stderr)
-			case tc.want == "" && (used != "" || code != wantCode):
-				t.Errorf("%s, %s: requested %q with exit code %d, want no request and %d: %s", line, name, used, code, wantCode, stderr)
+			case tc.want == "" && (used != "" || code != term.ExitUsage):
+				t.Errorf("%s, %s: requested %q with exit code %d, want no request and %d: %s", line, name, used, code, term.ExitUsage, stderr)
 			case name == "large" && tc.want == "" && !strings.Contains(stderr, match):
 				t.Errorf("%s, %s: the whole ID is missing: %s", line, name, stderr)
 			case tc.node.scans.Load() > 1:

@@ -195,12 +195,8 @@ func (b *batchCall) readOutcomes(ctx context.Context, resp *http.Response, sent 
 		if err != nil {
 			return noRetry, err
 		}
-		acknowledged, ok := b.w.acknowledge(&s)
-		if !ok {
+		if !b.w.acknowledge(&s) {
 			return retryAnyRound, b.c.unreachableError(fmt.Errorf("line %d of batch response matches no request line", n))
-		}
-		if acknowledged.hasHeaders && s.Err == nil {
-			b.c.checkHeadersStored(ctx, resp.Header)
 		}
 		b.failures = 0 // there was progress
 		if !b.yield(s, nil) {
@@ -243,7 +239,6 @@ type windowLine struct {
 	group string
 	err   error // why the client itself refuses the job; text is then placeholderLine
 
-	hasHeaders bool
 	isFollowUp bool
 }
 
@@ -321,7 +316,6 @@ func taskLine(s Submission, ack jobs.Ack, refused *wire.RefusedGroups) windowLin
 		refused.Add(line.group)
 		return line
 	}
-	line.hasHeaders = len(s.Task.Headers) > 0
 	return line
 }
 
@@ -348,13 +342,12 @@ func (w *window) put(line windowLine) bool {
 	return true
 }
 
-// acknowledge removes and returns the oldest line, and fills in its outcome s. It returns false if the line has not been
-// sent.
-func (w *window) acknowledge(s *Submitted) (windowLine, bool) {
+// acknowledge removes the oldest line, and fills in its outcome s. It returns false if the line has not been sent.
+func (w *window) acknowledge(s *Submitted) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.lines) == 0 || w.reader.sent == 0 {
-		return windowLine{}, false
+		return false
 	}
 
 	line := w.lines[0]
@@ -370,7 +363,7 @@ func (w *window) acknowledge(s *Submitted) (windowLine, bool) {
 	w.first++
 	w.reader.sent--
 	w.changed.Broadcast()
-	return line, true
+	return true
 }
 
 // textOf returns what to send for a line. w.mu is held.

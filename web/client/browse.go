@@ -3,10 +3,8 @@ package client
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -25,8 +23,7 @@ type Search struct {
 }
 
 // Find returns a page of jobs. The first page includes the number of matching jobs in each
-// state, and for the states retrying, snoozed, scheduled and held sets List.Matched. If the node would
-// ignore the filter, Find fails with ErrOldNode.
+// state, and for the states retrying, snoozed, scheduled and held sets List.Matched.
 func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, error) {
 	r := filterRequest("/v1/jobs", s.JobFilter, s.After, s.Limit)
 	if r.query.Set("order", "oldest"); s.Newest {
@@ -34,17 +31,13 @@ func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, er
 	}
 	setNonEmpty(r.query, map[string]string{"sort": string(s.Sort)})
 	out, err := fetchJSON[api.JobList](ctx, c, r)
-	err = confirmFilter(&s.JobFilter, out.Filters, err)
+	if err != nil {
+		return jobs.List{}, jobs.Totals{}, err
+	}
+
 	var totals jobs.Totals
-	switch {
-	case err != nil:
-		return jobs.List{}, totals, err
-	case s.Sort != "" && out.Sort == "":
-		return jobs.List{}, totals, fmt.Errorf("sort jobs: %w", ErrOldNode)
-	case out.Totals != nil:
+	if out.Totals != nil {
 		totals = jobs.Totals(*out.Totals)
-	case s.After == "":
-		return jobs.List{}, totals, ErrOldNode
 	}
 	l, err := toList(out)
 	if out.Matched != nil {
@@ -54,7 +47,6 @@ func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, er
 }
 
 // FindByShortID returns up to 20 jobs whose IDs end in the given 8 hexadecimal digits, which the dashboard shows.
-// If the node ignores the digits, FindByShortID fails with ErrOldNode.
 func (c *Client) FindByShortID(ctx context.Context, digits string) (jobs.List, error) {
 	return c.findByShortID(ctx, digits, url.Values{})
 }
@@ -71,9 +63,6 @@ func (c *Client) findByShortID(ctx context.Context, digits string, query url.Val
 	out, err := fetchJSON[api.JobList](ctx, c, request{method: http.MethodGet, path: "/v1/jobs", query: query, isScan: true})
 	if err != nil {
 		return jobs.List{}, err
-	}
-	if slices.ContainsFunc(out.Jobs, func(j api.Job) bool { return !strings.HasSuffix(j.ID, digits) }) {
-		return jobs.List{}, fmt.Errorf("filter by short ID: %w", ErrOldNode)
 	}
 	return toList(out)
 }
@@ -103,11 +92,7 @@ func (c *Client) Failures(ctx context.Context, f api.JobFilter, limit int) (api.
 	if state := jobs.Waiting(f.State); state.IsValid() && state != jobs.WaitRetrying {
 		return api.FailureList{}, jobs.Errorf(jobs.CodeInvalid, "%s jobs have no error; give the state failed or retrying", state)
 	}
-	l, err := fetchNewRouteJSON[api.FailureList](ctx, c, filterRequest("/v1/failures", f, "", limit))
-	if err := confirmFilter(&f, l.Filters, err); err != nil {
-		return api.FailureList{}, err
-	}
-	return l, nil
+	return fetchNewRouteJSON[api.FailureList](ctx, c, filterRequest("/v1/failures", f, "", limit))
 }
 
 // Kinds returns jobs grouped by kind. See Runs.
@@ -152,9 +137,6 @@ func (c *Client) Act(ctx context.Context, req api.ActionRequest, progress func(a
 // runAction starts an action, and waits until it ends.
 func (c *Client) runAction(ctx context.Context, req api.ActionRequest, progress func(api.Action)) (api.Action, error) {
 	a, err := postJSON[api.Action](ctx, c, "/v1/jobs/actions", req)
-	if req.Filter != nil {
-		err = confirmFilter(req.Filter, a.Filters, err)
-	}
 	for err == nil && !a.Ended {
 		progress(a)
 		if ctxtime.Sleep(ctx, actionInterval) != nil {

@@ -399,18 +399,6 @@ type errReader struct{}
 
 func (errReader) Read([]byte) (int, error) { return 0, errRead }
 
-func TestFind_sortFailsIfTheNodeIgnoresIt(t *testing.T) {
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, `{"jobs":[],"cursor":"","more":false,"totals":{}}`)
-	}))
-	defer s.Close()
-	c := &client.Client{URLs: []string{s.URL}}
-	defer c.Close()
-	if _, _, err := c.Find(t.Context(), client.Search{Sort: jobs.SortTime}); !errors.Is(err, client.ErrOldNode) {
-		t.Errorf("got %v", err)
-	}
-}
-
 // TestBrokenAnswer breaks the connection within the body of an answer.
 func TestBrokenAnswer(t *testing.T) {
 	node := &record{f: func(n int, w http.ResponseWriter, _ *http.Request) {

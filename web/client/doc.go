@@ -55,7 +55,7 @@ package client
 //	enrol.go     exchanges a worker's enrolment token for credentials
 //	errors.go    turns an error response into a *jobs.Error
 //	trouble.go   hints for a wrong URL, certificate or proxy; redact.go removes passwords from URLs
-//	oldnodes.go  ErrOldNode, for a route or a filter that a node lacks
+//	oldnodes.go  ErrOldNode, for a route that a node lacks
 //
 // Submitting jobs:
 //

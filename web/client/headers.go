@@ -5,18 +5,15 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net/http"
 	"sync/atomic"
 
 	"workmanager/jobs"
-	"workmanager/web/api"
 )
 
 // headerWarnings has a warning for each reason why a job can lose its headers.
 type headerWarnings struct {
-	failed    onceWarning // Client.Headers failed
-	invalid   onceWarning // its result was invalid or too large
-	notStored onceWarning // a node up to 0.6.0 has ignored them
+	failed  onceWarning // Client.Headers failed
+	invalid onceWarning // its result was invalid or too large
 }
 
 // onceWarning is a warning that is not repeated until it has been reset.
@@ -67,13 +64,4 @@ func (c *Client) mergeHeaders(ctx context.Context, fromContext, own map[string]s
 	}
 	c.headerWarnings.invalid.reset()
 	return merged
-}
-
-// checkHeadersStored warns unless the response to a job with headers confirms that the node has stored them.
-func (c *Client) checkHeadersStored(ctx context.Context, response http.Header) {
-	if response.Get(api.HeaderHeadersStored) == "true" {
-		c.headerWarnings.notStored.reset()
-		return
-	}
-	c.headerWarnings.notStored.log(ctx, "jobs are stored without their headers, because a node runs an earlier release; upgrade it")
 }

@@ -95,13 +95,6 @@ func (c *Client) SubmitOwnBatch(ctx context.Context, batch []Task, worker string
 		r.query.Set("lease", ttl.String())
 		r.query.Set("worker", worker)
 	}
-	hasHeaders := slices.ContainsFunc(batch, func(t Task) bool { return len(t.Headers) > 0 })
-	r.onSuccess = func(resp *http.Response) error {
-		if hasHeaders {
-			c.checkHeadersStored(ctx, resp.Header)
-		}
-		return nil
-	}
 
 	out := make([]Owned, len(batch))
 	err := c.postLines(ctx, r, text, len(batch), func(i int, l api.BatchLine) error {

@@ -122,9 +122,5 @@ func (c *Client) submitTask(ctx context.Context, t Task, query url.Values) (job 
 		r.setHeader("Content-Type", "application/octet-stream")
 	}
 
-	job, head, err = fetchJSONWithHeader[api.Job](ctx, c, r)
-	if err == nil && len(t.Headers) > 0 {
-		c.checkHeadersStored(ctx, head)
-	}
-	return job, head, err
+	return fetchJSONWithHeader[api.Job](ctx, c, r)
 }

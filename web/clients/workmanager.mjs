@@ -931,7 +931,7 @@ const FILTERS = {
 class HeaderSource {
   #provide;
   #warn;
-  /** @type {Set<"failed" | "invalid" | "not stored">} */
+  /** @type {Set<"failed" | "invalid">} */
   #warned = new Set();
 
   /**
@@ -971,16 +971,7 @@ class HeaderSource {
   }
 
   /**
-   * Warns if a node has stored a job without the headers that were sent.
-   * @param {http.IncomingHttpHeaders} responseHeaders
-   */
-  confirm(responseHeaders) {
-    if (responseHeaders["workmanager-headers-stored"] === "true") this.#warned.delete("not stored");
-    else this.#warnOnce("not stored", "jobs are stored without their headers, because a node runs an earlier release; upgrade both nodes");
-  }
-
-  /**
-   * @param {"failed" | "invalid" | "not stored"} cause
+   * @param {"failed" | "invalid"} cause
    * @param {string} message
    */
   #warnOnce(cause, message) {
@@ -2176,19 +2167,14 @@ function runDetached(action) {
  */
 class Submitter {
   #transport;
-  #headers;
   /** @type {LineQueue<GatheredCall>} */
   #queue = new LineQueue();
   #inFlight = 0;
   #isFlushDue = false;
 
-  /**
-   * @param {Transport} transport
-   * @param {HeaderSource} headers
-   */
-  constructor(transport, headers) {
+  /** @param {Transport} transport */
+  constructor(transport) {
     this.#transport = transport;
-    this.#headers = headers;
   }
 
   /**
@@ -2218,10 +2204,8 @@ class Submitter {
     const headers = { "Content-Type": input.type, ...submitHeaders(isFollowUp, [parent]) };
     if (key) headers["Idempotency-Key"] = key;
     if (jobHeaders) headers["Workmanager-Headers"] = String(new URLSearchParams(Object.entries(jobHeaders)));
-    /** @type {RequestOptions["onSuccess"]} */
-    const onSuccess = jobHeaders && ((responseHeaders) => this.#headers.confirm(responseHeaders));
     const retryFor = this.#transport.retryFor - (now() - start);
-    return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, onSuccess, ...options });
+    return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, ...options });
   }
 
   /**
@@ -2311,7 +2295,6 @@ class Submitter {
     const unserved = [];
     for (const [index, reply] of result.value.entries()) {
       const call = calls[index];
-      if (reply.job && call.submission.headers) this.#headers.confirm(result.headers);
       if (reply.job) call.resolve(repliedJob(reply, call.submission));
       else unserved.push(call);
     }
@@ -2478,7 +2461,6 @@ async function bulkCalls(jobs, { ack, ...unknown }, headers) {
 /** One call of submitMany. */
 class BulkSubmit {
   #transport;
-  #headers;
   #indexes;
   /** @type {LineQueue<BulkCall>} */
   #queue = new LineQueue();
@@ -2493,18 +2475,16 @@ class BulkSubmit {
 
   /**
    * @param {Transport} transport
-   * @param {HeaderSource} headers
    * @param {BulkCall[]} calls
    */
-  constructor(transport, headers, calls) {
+  constructor(transport, calls) {
     this.#transport = transport;
-    this.#headers = headers;
     this.#indexes = [...calls.keys()];
     this.#queue.items = calls;
   }
 
   async run() {
-    const submitter = new Submitter(this.#transport, this.#headers);
+    const submitter = new Submitter(this.#transport);
     const { retryFor } = this.#transport; // for each request
     while (this.#queue.items.length > 0) {
       const count = this.#transport.preferred.batches === "yes" ? countBatchable(this.#queue.items, this.#mayOrder) : 1;
@@ -2533,7 +2513,6 @@ class BulkSubmit {
   async #sendBatch(batch, fresh) {
     const isOrdered = countBatchable(batch, false) < batch.length;
     const { target, options } = submitRequest(batch, isOrdered);
-    if (batch.some((call) => call.submission.headers)) options.onSuccess = (headers) => this.#headers.confirm(headers);
     options.onFailure = () => fresh.clear();
 
     let replies;
@@ -4466,7 +4445,7 @@ export class Client {
     const shared = `${submission.query.ack} ${submission.isFollowUp} ${Boolean(submission.parent)}`;
     let submitter = this.#submitters.get(shared);
     if (!submitter) {
-      submitter = new Submitter(this.#transport, this.#headers);
+      submitter = new Submitter(this.#transport);
       this.#submitters.set(shared, submitter);
     }
     return submitter.submit(submission);
@@ -4484,7 +4463,7 @@ export class Client {
    */
   async submitMany(jobs, options = {}) {
     const calls = await bulkCalls(jobs, options, this.#headers);
-    return new BulkSubmit(this.#transport, this.#headers, calls).run();
+    return new BulkSubmit(this.#transport, calls).run();
   }
 
   /**
@@ -4889,7 +4868,7 @@ class NodeAccess {
   /** @type {NonNullable<JobAccess["totals"]>} */
   async totals(params) {
     const query = { ...params, order: "oldest", limit: 1 };
-    const { matched, totals } = await confirmFilter(params, this.#transport.json("GET", "/v1/jobs", { query }));
+    const { matched, totals } = await this.#transport.json("GET", "/v1/jobs", { query });
     if ((matched ?? totals).at_least) return undefined;
     if (matched) return { queued: matched.jobs };
     return Object.fromEntries((params.state ? [params.state] : JOB_STATES).map((state) => [state, totals[state]]));
@@ -4901,7 +4880,7 @@ class NodeAccess {
     const body = JSON.stringify({ do: action, ...target, dry_run: dryRun, ...start });
     const headers = { "Content-Type": "application/json" };
     const filter = target.filter ?? {};
-    const begin = () => confirmFilter(filter, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
+    const begin = () => this.#transport.json("POST", "/v1/jobs/actions", { body, headers });
 
     // A repeat of another action would also change newer jobs.
     const isLabelPurge = action === "purge" && Object.keys(filter).join() === "label";
@@ -4974,26 +4953,12 @@ class NodeAccess {
     /** @type {FilterParams} */
     const query = { ...params, order: "oldest" };
     for (;;) {
-      const page = await confirmFilter(params, this.#transport.json("GET", "/v1/jobs", { query, signal }));
+      const page = await this.#transport.json("GET", "/v1/jobs", { query, signal });
       yield* page.jobs;
       if (!page.more) return;
       query.after = page.cursor;
     }
   }
-}
-
-/**
- * Returns the response to a request with a filter. It throws if the node ignores it, as one up to 0.6.0 may.
- * @param {FilterParams} params
- * @param {Promise<any>} request
- */
-async function confirmFilter(params, request) {
-  const newNames = Object.keys(params).filter((name) => name === "group" || (name === "state" && WAITING_STATES.includes(params.state)));
-  const response = await request;
-  const ignored = newNames.find((name) => !response.filters?.includes(name));
-  if (!ignored) return response;
-  const what = ignored === "state" ? `the state ${params.state}` : ignored;
-  throw new WorkmanagerError(`the node runs an earlier release, which cannot filter by ${what}; upgrade both nodes`);
 }
 
 // ---- web/clients/source/javascript/fake.mjs

@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"maps"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -14,7 +13,6 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/node"
 	"workmanager/node/tests/nodetest"
-	"workmanager/web/api"
 	"workmanager/web/client"
 )
 
@@ -100,32 +98,5 @@ func TestHeaders_reachTheHandlerOfServe(t *testing.T) {
 	})
 	if got := (<-leased).Headers; !maps.Equal(got, want) {
 		t.Errorf("the handler got %q", got)
-	}
-}
-
-// unconfirmingTransport makes a node look like one that ignores a job's headers.
-type unconfirmingTransport struct{}
-
-func (unconfirmingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := http.DefaultTransport.RoundTrip(r)
-	if err == nil {
-		resp.Header.Del(api.HeaderHeadersStored)
-	}
-	return resp, err
-}
-
-func TestHeaders_unconfirmedGiveOneWarning(t *testing.T) {
-	for name, submit := range submitters {
-		c, log := newLoggedClient(t)
-		c.HTTP = &http.Client{Transport: unconfirmingTransport{}}
-		for _, input := range []client.Data{nil, client.Bytes([]byte("in"))} {
-			if _, err := submit(t.Context(), c, client.Task{Kind: "k", Input: input, Headers: map[string]string{"trace": "1"}}); err != nil {
-				t.Fatalf("%s: %v", name, err)
-			}
-		}
-
-		if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "without their headers") {
-			t.Errorf("%s: the log is %q, want one warning", name, text)
-		}
 	}
 }

@@ -62,19 +62,14 @@ export function runDetached(action) {
  */
 export class Submitter {
   #transport;
-  #headers;
   /** @type {LineQueue<GatheredCall>} */
   #queue = new LineQueue();
   #inFlight = 0;
   #isFlushDue = false;
 
-  /**
-   * @param {Transport} transport
-   * @param {HeaderSource} headers
-   */
-  constructor(transport, headers) {
+  /** @param {Transport} transport */
+  constructor(transport) {
     this.#transport = transport;
-    this.#headers = headers;
   }
 
   /**
@@ -104,10 +99,8 @@ export class Submitter {
     const headers = { "Content-Type": input.type, ...submitHeaders(isFollowUp, [parent]) };
     if (key) headers["Idempotency-Key"] = key;
     if (jobHeaders) headers["Workmanager-Headers"] = String(new URLSearchParams(Object.entries(jobHeaders)));
-    /** @type {RequestOptions["onSuccess"]} */
-    const onSuccess = jobHeaders && ((responseHeaders) => this.#headers.confirm(responseHeaders));
     const retryFor = this.#transport.retryFor - (now() - start);
-    return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, onSuccess, ...options });
+    return this.#transport.json("POST", path, { query, body: input.body, headers, retryFor, isSubmit: true, ...options });
   }
 
   /**
@@ -197,7 +190,6 @@ export class Submitter {
     const unserved = [];
     for (const [index, reply] of result.value.entries()) {
       const call = calls[index];
-      if (reply.job && call.submission.headers) this.#headers.confirm(result.headers);
       if (reply.job) call.resolve(repliedJob(reply, call.submission));
       else unserved.push(call);
     }

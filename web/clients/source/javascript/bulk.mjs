@@ -59,7 +59,6 @@ export async function bulkCalls(jobs, { ack, ...unknown }, headers) {
 /** One call of submitMany. */
 export class BulkSubmit {
   #transport;
-  #headers;
   #indexes;
   /** @type {LineQueue<BulkCall>} */
   #queue = new LineQueue();
@@ -74,18 +73,16 @@ export class BulkSubmit {
 
   /**
    * @param {Transport} transport
-   * @param {HeaderSource} headers
    * @param {BulkCall[]} calls
    */
-  constructor(transport, headers, calls) {
+  constructor(transport, calls) {
     this.#transport = transport;
-    this.#headers = headers;
     this.#indexes = [...calls.keys()];
     this.#queue.items = calls;
   }
 
   async run() {
-    const submitter = new Submitter(this.#transport, this.#headers);
+    const submitter = new Submitter(this.#transport);
     const { retryFor } = this.#transport; // for each request
     while (this.#queue.items.length > 0) {
       const count = this.#transport.preferred.batches === "yes" ? countBatchable(this.#queue.items, this.#mayOrder) : 1;
@@ -114,7 +111,6 @@ export class BulkSubmit {
   async #sendBatch(batch, fresh) {
     const isOrdered = countBatchable(batch, false) < batch.length;
     const { target, options } = submitRequest(batch, isOrdered);
-    if (batch.some((call) => call.submission.headers)) options.onSuccess = (headers) => this.#headers.confirm(headers);
     options.onFailure = () => fresh.clear();
 
     let replies;

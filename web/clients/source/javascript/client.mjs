@@ -100,7 +100,7 @@ export class Client {
     const shared = `${submission.query.ack} ${submission.isFollowUp} ${Boolean(submission.parent)}`;
     let submitter = this.#submitters.get(shared);
     if (!submitter) {
-      submitter = new Submitter(this.#transport, this.#headers);
+      submitter = new Submitter(this.#transport);
       this.#submitters.set(shared, submitter);
     }
     return submitter.submit(submission);
@@ -118,7 +118,7 @@ export class Client {
    */
   async submitMany(jobs, options = {}) {
     const calls = await bulkCalls(jobs, options, this.#headers);
-    return new BulkSubmit(this.#transport, this.#headers, calls).run();
+    return new BulkSubmit(this.#transport, calls).run();
   }
 
   /**
@@ -523,7 +523,7 @@ class NodeAccess {
   /** @type {NonNullable<JobAccess["totals"]>} */
   async totals(params) {
     const query = { ...params, order: "oldest", limit: 1 };
-    const { matched, totals } = await confirmFilter(params, this.#transport.json("GET", "/v1/jobs", { query }));
+    const { matched, totals } = await this.#transport.json("GET", "/v1/jobs", { query });
     if ((matched ?? totals).at_least) return undefined;
     if (matched) return { queued: matched.jobs };
     return Object.fromEntries((params.state ? [params.state] : JOB_STATES).map((state) => [state, totals[state]]));
@@ -535,7 +535,7 @@ class NodeAccess {
     const body = JSON.stringify({ do: action, ...target, dry_run: dryRun, ...start });
     const headers = { "Content-Type": "application/json" };
     const filter = target.filter ?? {};
-    const begin = () => confirmFilter(filter, this.#transport.json("POST", "/v1/jobs/actions", { body, headers }));
+    const begin = () => this.#transport.json("POST", "/v1/jobs/actions", { body, headers });
 
     // A repeat of another action would also change newer jobs.
     const isLabelPurge = action === "purge" && Object.keys(filter).join() === "label";
@@ -608,24 +608,10 @@ class NodeAccess {
     /** @type {FilterParams} */
     const query = { ...params, order: "oldest" };
     for (;;) {
-      const page = await confirmFilter(params, this.#transport.json("GET", "/v1/jobs", { query, signal }));
+      const page = await this.#transport.json("GET", "/v1/jobs", { query, signal });
       yield* page.jobs;
       if (!page.more) return;
       query.after = page.cursor;
     }
   }
-}
-
-/**
- * Returns the response to a request with a filter. It throws if the node ignores it, as one up to 0.6.0 may.
- * @param {FilterParams} params
- * @param {Promise<any>} request
- */
-async function confirmFilter(params, request) {
-  const newNames = Object.keys(params).filter((name) => name === "group" || (name === "state" && WAITING_STATES.includes(params.state)));
-  const response = await request;
-  const ignored = newNames.find((name) => !response.filters?.includes(name));
-  if (!ignored) return response;
-  const what = ignored === "state" ? `the state ${params.state}` : ignored;
-  throw new WorkmanagerError(`the node runs an earlier release, which cannot filter by ${what}; upgrade both nodes`);
 }

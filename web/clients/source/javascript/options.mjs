@@ -7,7 +7,6 @@ import { parseDelay, signedSeconds, timestamp } from "./encoding.mjs";
 import { describe, duration, invalid, property, rejectEmptyTime } from "./errors.mjs";
 import { encode } from "./values.mjs";
 
-/** @import http from "node:http" */
 /** @import { Outcome } from "./execution.mjs" */
 /** @import { Duration, Filter, Job, Limit, LimitOptions, RescheduleOptions, ScheduleOptions, SubmitOptions } from "./models.mjs" */
 
@@ -48,7 +47,7 @@ const FILTERS = {
 export class HeaderSource {
   #provide;
   #warn;
-  /** @type {Set<"failed" | "invalid" | "not stored">} */
+  /** @type {Set<"failed" | "invalid">} */
   #warned = new Set();
 
   /**
@@ -88,16 +87,7 @@ export class HeaderSource {
   }
 
   /**
-   * Warns if a node has stored a job without the headers that were sent.
-   * @param {http.IncomingHttpHeaders} responseHeaders
-   */
-  confirm(responseHeaders) {
-    if (responseHeaders["workmanager-headers-stored"] === "true") this.#warned.delete("not stored");
-    else this.#warnOnce("not stored", "jobs are stored without their headers, because a node runs an earlier release; upgrade both nodes");
-  }
-
-  /**
-   * @param {"failed" | "invalid" | "not stored"} cause
+   * @param {"failed" | "invalid"} cause
    * @param {string} message
    */
   #warnOnce(cause, message) {

@@ -233,7 +233,6 @@ class _Submitter:
             return result
         for call, reply in zip(batch, result):
             call.job = _replied_job(reply, call)
-            call.request.has_stored_headers = request.has_stored_headers
         return None
 
 

@@ -96,7 +96,6 @@ class _BulkSubmit:
         for call, reply in zip(batch, replies):
             call.job = _replied_job(reply, call)
             if call.job:
-                call.request.has_stored_headers = request.has_stored_headers
                 self._stored[call.index] = self._finish(call)
                 continue
 

@@ -550,9 +550,7 @@ class Client:
 
     def _finish_submit(self, call: _SubmitCall, retry_for: float | None = None) -> Job:
         """Return the job of a call, which is sent alone if it has none yet."""
-        job = call.job or _decode_json(self._try_nodes(call.request, retry_for=retry_for))
-        if "headers" in call.submission.options:
-            self._header_source.record(call.request.has_stored_headers)
+        job: Job = call.job or _decode_json(self._try_nodes(call.request, retry_for=retry_for))
         return job
 
     def _pools(self) -> _Pools:
@@ -605,7 +603,7 @@ class Client:
     def _matching_jobs(self, params: dict[str, Any]) -> Iterator[Job]:
         query = {**params, "order": "oldest"}
         while True:
-            page = self._send_filtered(_Request("GET", "/v1/jobs", query), params)
+            page = self._json("GET", "/v1/jobs", query)
             yield from page["jobs"]
             if not page["more"]:
                 return
@@ -613,7 +611,7 @@ class Client:
 
     def _totals(self, params: dict[str, Any]) -> Mapping[Any, int] | None:
         """Return a node's counts of the jobs that match a filter, or None if it has not counted them all."""
-        page = self._send_filtered(_Request("GET", "/v1/jobs", {**params, "order": "oldest", "limit": 1}), params)
+        page = self._json("GET", "/v1/jobs", {**params, "order": "oldest", "limit": 1})
         counted = page.get("matched") or page["totals"]
         if counted.get("at_least"):
             return None
@@ -632,7 +630,7 @@ class Client:
         if do == "purge" and list(where) == ["label"]:  # a repeat of another action would also change newer jobs
             action = self._purge_label(request)
         else:
-            action = self._send_filtered(request, where)
+            action = _decode_json(self._try_nodes(request))
             while not action["ended"]:
                 time.sleep(_ACTION_POLL)
                 action = self._action_progress(action)
@@ -683,16 +681,6 @@ class Client:
                 raise
             return {**action, "error": str(error), "code": error.code}
         return action
-
-    def _send_filtered(self, request: _Request, params: dict[str, Any]) -> Any:
-        """Send a request with a filter. Raise Error if the node ignores it, as one up to 0.6.0 may."""
-        new = [name for name in params if name == "group" or (name == "state" and params[name] in _WAITING_STATES)]
-        response = _decode_json(self._try_nodes(request))
-        for name in new:
-            if name not in response.get("filters", ()):
-                what = f"the state {params[name]}" if name == "state" else name
-                raise Error(f"the node runs an earlier release, which cannot filter by {what}; upgrade both nodes")
-        return response
 
     def _put_schedule(self, name: str, spec: dict[str, Any], owner: str | None) -> Schedule:
         path = "/v1/schedules/" + _segment(name)

@@ -66,13 +66,6 @@ class _HeaderSource:
         self._warned.pop("invalid", None)
         return merged
 
-    def record(self, is_stored: bool) -> None:
-        """Note whether a node stored the headers of a submit."""
-        if is_stored:
-            self._warned.pop("not stored", None)
-        else:
-            self._warn("not stored", "a node runs an earlier release; upgrade both nodes")
-
     def _warn(self, cause: str, reason: str) -> None:
         first = object()
         if self._warned.setdefault(cause, first) is first:  # atomic; a fork could copy a held lock

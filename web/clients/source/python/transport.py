@@ -79,8 +79,6 @@ class _Request:
     """
     tried: dict[_Node, _Failure] = field(default_factory=dict)
     """Failures that count as the first try at their nodes."""
-    has_stored_headers: bool = False
-    """Set by the response to a submit."""
     has_keys: bool = False
     """Whether each job of a batch has an idempotency key."""
     may_probe: bool = True
@@ -440,7 +438,6 @@ class _Node:
         if response.status // 100 == 2:
             if request.path.startswith(("/v1/kinds/", "/v1/jobs/batch")):
                 self.takes_batches = response.headers["Workmanager-Batch"] == "jobs"
-                request.has_stored_headers = response.headers["Workmanager-Headers-Stored"] == "true"
             if request.parse is None:
                 return content
             if response.status == 204 and request.path.startswith("/v1/work/"):  # no job is due

@@ -505,18 +505,6 @@ describe("the JavaScript client", { concurrency: 4, timeout: 480_000 }, () => {
     }
   });
 
-  test("each page must confirm a new filter", async (t) => {
-    const pages = [
-      { jobs: [], more: true, cursor: "1", filters: ["group"] },
-      { jobs: ["match"], more: true, cursor: "2", filters: ["group"] },
-      { jobs: ["any"], more: false },
-    ];
-    const { queue } = await startProxy(t, { intercept: (_, response) => response.end(JSON.stringify(pages.shift())) });
-    const jobs = queue.jobs({ group: "a" });
-    assert.equal((await jobs.next()).value, "match");
-    await assert.rejects(jobs.next(), /cannot filter by group/);
-  });
-
   test("ended follows an empty page with more", async (t) => {
     const pages = [];
     const { queue, requests } = await startProxy(t, { intercept: (_, response) => response.end(JSON.stringify(pages.shift())) });

@@ -135,17 +135,6 @@ describe("headers", { concurrency: true, timeout: 120_000 }, () => {
     }
   });
 
-  test("a node that does not store them costs one warning", async (t) => {
-    const { url } = await startProxy(t, { omit: "workmanager-headers-stored" });
-    const { queue, warnings } = observedClient({ nodes: url });
-    await times(10, () => queue.submit("unstored"));
-    assert.deepEqual(warnings, []);
-    await times(10, (i) => queue.submit("unstored", "", { headers: i > 0 ? { a: "b" } : {} })); // the first goes alone
-    assert.match(warnings.join(), /without their headers/);
-    await queue.submit("unstored", "", { headers: { a: "b" } });
-    assert.equal(warnings.length, 1);
-  });
-
   test("the fake records them, and gives none to a schedule's job", async () => {
     const queue = new FakeClient({}, { headers: () => ({ a: "1" }) });
     await queue.submit("recorded", "", { headers: { b: "2" } });

@@ -667,21 +667,14 @@ class HeadersTest(NodeTest):
             self.assertEqual(self.received(client, [client.run_schedule(self.kind)]), [{}])
             client.remove_schedule(self.kind)
 
-    def test_older_node_gives_one_warning_and_no_url_has_headers(self):
-        def as_older_node(node, method, path, *args):
+    def test_no_url_has_headers(self):
+        def check_path(node, method, path, *args):
             self.assertNotIn("secret", path)
-            response, content = exchange(node, method, path, *args)
-            del response.headers["Workmanager-Headers-Stored"]
-            return response, content
+            return exchange(node, method, path, *args)
 
         exchange = workmanager._Node._exchange
-        with recording() as records:
-            self.submit(headers=HEADERS)
-            self.assertEqual(records, [])
-            with mock.patch.object(workmanager._Node, "_exchange", as_older_node):
-                for _ in range(3):
-                    self.submit(headers={"a": "secret"})
-        self.assertEqual(["earlier release" in record[3] for record in records], [True])
+        with mock.patch.object(workmanager._Node, "_exchange", check_path):
+            self.submit(headers={"a": "secret"})
 
 
 class OutageTest(NodeTest):
@@ -943,17 +936,6 @@ class FilterTest(NodeTest):
         schema = self.client._json("GET", "/openapi.json")["components"]["schemas"]["JobFilter"]
         params = workmanager._filter_params(dict.fromkeys(workmanager.Filter.__annotations__, "a"))
         self.assertEqual(params.keys(), schema["properties"].keys() - {"error_text"})  # the clients do not offer it
-
-    def test_each_page_must_confirm_a_new_filter(self):
-        pages = [
-            {"jobs": [], "more": True, "cursor": "1", "filters": ["group"]},
-            {"jobs": ["match"], "more": True, "cursor": "2", "filters": ["group"]},
-            {"jobs": ["any"], "more": False},
-        ]
-        with mock.patch.object(self.client, "_try_nodes", side_effect=map(json.dumps, pages)):
-            jobs = self.client.jobs(group="a")
-            self.assertEqual(next(jobs), "match")
-            self.assertRaisesRegex(workmanager.Error, "cannot filter by group", next, jobs)
 
 
 class ListTest(NodeTest):
