@@ -545,15 +545,15 @@ function parseProblem(status, text) {
 }
 
 /**
- * Reads a file in UTF-8 or UTF-16, with or without a byte order mark.
+ * Reads a file in UTF-8, or in UTF-16 with a byte order mark.
  * @param {string} path
  */
 function readText(path) {
   const bytes = readFileSync(path);
   const units = bytes.subarray(0, bytes.length - (bytes.length % 2));
-  const isBigEndian = bytes[0] === 0 || (bytes[0] === 0xfe && bytes[1] === 0xff);
+  const isBigEndian = bytes[0] === 0xfe && bytes[1] === 0xff;
   if (isBigEndian) units.swap16();
-  const isUTF16 = bytes[1] === 0 || (bytes[0] === 0xff && bytes[1] === 0xfe);
+  const isUTF16 = bytes[0] === 0xff && bytes[1] === 0xfe;
   const text = isUTF16 ? units.toString("utf16le") : bytes.toString();
   return text.replace(/^\ufeff/, "");
 }

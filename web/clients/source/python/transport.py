@@ -590,13 +590,13 @@ def _tls_context(path: str | os.PathLike[str], copy: str | None) -> ssl.SSLConte
 
 
 def _read_text(path: str | os.PathLike[str]) -> str:
-    """Return a file in UTF-8 or UTF-16, with any byte order mark."""
+    """Return a file's text with any byte order mark, which UTF-16 needs and UTF-8 does not."""
     with open(path, "rb") as file:
         data = file.read()
     encoding = "utf-8"
-    if data[:2] == b"\xff\xfe" or data[1:2] == b"\0":
+    if data[:2] == b"\xff\xfe":
         encoding = "utf-16-le"
-    elif data[:2] == b"\xfe\xff" or data[:1] == b"\0":
+    elif data[:2] == b"\xfe\xff":
         encoding = "utf-16-be"
     return data.decode(encoding, "replace")
 

@@ -322,7 +322,8 @@ describe("ordinary input", { concurrency: true, timeout: 120_000 }, () => {
   test("a token is read in any encoding", async (t) => {
     const { url, requests } = await startProxy(t, { intercept: (_, response) => response.end("{}") });
     const texts = ["t0ken", " t0ken\r\n", "\ufefft0ken\r\n"];
-    const files = texts.flatMap((text) => [text, Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()]);
+    const marked = "\ufeff t0ken\r\n";
+    const files = [...texts, Buffer.from(marked, "utf16le"), Buffer.from(marked, "utf16le").swap16()];
     for (const token of [...texts, ...files.map((content) => `@${tempFile(t, content)}\r`)]) {
       await new Client({ nodes: [`${url.toUpperCase()}/, ${url},\r\n`], token }).get("a");
       assert.equal(requests.at(-1).headers.authorization, "Bearer t0ken");

@@ -1075,12 +1075,14 @@ class TokenTest(NodeTest):
     def test_token_file_may_have_any_usual_encoding(self):
         with tempfile.NamedTemporaryFile() as file:
             client = workmanager.Client(token=f" @{file.name}\r\n")
-            for encoding in "utf-8", "utf-16-le", "utf-16-be":
-                for mark in "", "\ufeff":
-                    Path(file.name).write_bytes(f"{mark} hunter2\r\n".encode(encoding))
-                    self.assertEqual(client._authorization(), {"Authorization": "Bearer hunter2"})
-                    Path(file.name).write_bytes(f"{mark}\r\n".encode(encoding))
-                    self.assertEqual(client._authorization(), {})
+            for encoding, mark in ("utf-8", ""), ("utf-8", "\ufeff"), ("utf-16-le", "\ufeff"), ("utf-16-be", "\ufeff"):
+                Path(file.name).write_bytes(f"{mark} hunter2\r\n".encode(encoding))
+                self.assertEqual(client._authorization(), {"Authorization": "Bearer hunter2"})
+                Path(file.name).write_bytes(f"{mark}\r\n".encode(encoding))
+                self.assertEqual(client._authorization(), {})
+
+            Path(file.name).write_bytes("hunter2".encode("utf-16-le"))
+            self.assertRaisesRegex(ValueError, "invalid token", client._authorization)
 
     def test_error_of_an_invalid_token_omits_the_token(self):
         for token in "hunter\n2", "hunter\u20ac":
