@@ -9,7 +9,7 @@
 //	programs.go    registered programs; handlers.go has the fleet's handler programs and rollouts
 //	leasebatch.go  leases and renewals of many program jobs
 //	worker.go      leases and reports of hash jobs
-//	logs.go        live logs
+//	logs.go        live logs; text.go has the live text of a handler
 //	browse.go      the details of jobs, runs and bulk actions
 //	filter.go      the filters of lists and bulk actions
 //	ended.go       ended jobs
