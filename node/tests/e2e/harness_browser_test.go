@@ -199,7 +199,7 @@ func (b *tab) holds(d time.Duration, expression string) {
 		if ask[bool](b, "Boolean("+expression+")") {
 			return ""
 		}
-		return harness.Tail(b.all(), 3000)
+		return "the page shows: " + harness.Tail(b.all(), 3000) // never empty, which would mean success
 	})
 }
 
