@@ -21,7 +21,7 @@ import (
 
 // node/tests/pairtest has the tests of the nodes' rules for live text, in virtual time.
 
-func TestText_reachesReadersFromEverySortOfWorker(t *testing.T) {
+func TestClients_textReachesReadersFromEverySortOfWorker(t *testing.T) {
 	tier.Long(t)
 	runHandlerScenarios(t, []handlerScenario{
 		{"nginx passes each event on", allLanguages, (*conformance).textThroughNginx},
@@ -29,12 +29,12 @@ func TestText_reachesReadersFromEverySortOfWorker(t *testing.T) {
 	})
 }
 
-func TestText_python(t *testing.T) {
+func TestClients_pythonText(t *testing.T) {
 	tier.Long(t)
 	runPythonTests(t, "python3", "client_text.py")
 }
 
-func TestText_javaScript(t *testing.T) {
+func TestClients_javaScriptText(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	runJavaScriptTests(t, "client_text.test.mjs")
@@ -162,7 +162,7 @@ func (c *conformance) textBesideACrash() {
 	}
 }
 
-func TestText_jobPageShowsItUntilThePurge(t *testing.T) {
+func TestDashboard_jobPageShowsTheTextUntilThePurge(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")

@@ -52,7 +52,7 @@ func pauseInactive(d time.Duration) {
 }
 
 // Guarantee: lost-workers, restarts.
-func TestContract_holdsForEachSortAndEvent(t *testing.T) {
+func TestWorker_keepsTheContractInEachSortAndEvent(t *testing.T) {
 	tier.Long(t)
 
 	// The cells mostly wait, so they run concurrently, whatever -parallel says.
