@@ -24,7 +24,7 @@ type peerState struct {
 	leadsWithoutHandlers bool // the peer has --fleet-runs programs
 }
 
-// Resign gives up the lead for good, since this node is about to stop. The scheduler continues as a follower.
+// Resign gives up the lead permanently, since this node is about to stop. The scheduler continues as a follower.
 func (s *Scheduler) Resign() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

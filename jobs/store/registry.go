@@ -108,7 +108,7 @@ func (s *Registry) readRegistry(ctx context.Context) (registrySnapshot, error) {
 }
 
 // refreshTimeout calls jobs.KindDefaults.RefreshTimeout with the defaults as of the last read of the registry. They are
-// current, because whoever grants or renews a lease has just read the limits.
+// current, because the caller that grants or renews a lease has just read the limits.
 func (s *Registry) refreshTimeout(t *taskRow) {
 	if settings := s.lastSettings.Load(); settings != nil {
 		jobs.DefaultsOf(*settings, t.kind).RefreshTimeout(&t.Task)

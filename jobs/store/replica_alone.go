@@ -6,7 +6,7 @@ import (
 	"workmanager/jobs/store/internal/sqlrows"
 )
 
-// ForgetPeerSQL makes a restored database of any schema that of a single node. The next start inherits the peer's jobs.
+// ForgetPeerSQL makes a restored database, of any schema, forget its peer. The next start inherits the peer's jobs.
 const ForgetPeerSQL = `DELETE FROM peers; INSERT OR IGNORE INTO meta (k, v) VALUES ('restored_alone', 1)`
 
 const (

@@ -217,6 +217,7 @@ func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error)
 		if m == nil {
 			return &exec.Result{Start: time.Now()}, cmp.Or(context.Cause(ctx), ErrNoProcess)
 		}
+
 		r := &exec.Result{Start: time.Now()}
 		isShared := !needsExclusive && m.capacity > 1
 		o := p.runIn(ctx, m, job, isShared)
@@ -226,6 +227,7 @@ func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error)
 		if o.err == errUnread {
 			continue
 		}
+
 		job.IsStarted = job.IsStarted || !o.isUnstarted
 		if o.crash != nil {
 			job.OnCrash(o.crash)
@@ -235,6 +237,7 @@ func (p *Pool) Run(ctx, leasing context.Context, job *Job) (*exec.Result, error)
 			job.RestartText()
 			continue
 		}
+
 		job.IsTextWhole = o.isFromProcess
 		job.Log.Append(o.traceback, jobs.MaxStderrBytes)
 		r.Duration = time.Since(r.Start)
