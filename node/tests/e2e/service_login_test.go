@@ -49,7 +49,7 @@ func TestDashboard_login(t *testing.T) {
 	b.press("Verify job " + id)
 	b.press("Verify here the value of job " + id)
 	b.until(time.Minute, row(id), "Verified: 20,000 iterations")
-	b.until(10*time.Second, ".same", "workmanager enqueue closed.bin -n 20000 --wait --node https://"+addr)
+	b.until(10*time.Second, ".same", "workmanager enqueue FILE -n 20000 --wait --node https://"+addr)
 
 	b.leave(chromedp.Click("#logout"))
 	b.until(20*time.Second, "#main", "Log in")

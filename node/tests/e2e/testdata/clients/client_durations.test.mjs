@@ -34,7 +34,7 @@ const NODE_OPTIONS = [
   ["since", list],
 ];
 
-const COUNTS = ["concurrency", "limit", "priority", "retries"];
+const COUNTS = ["concurrency", "limit", "perLabel", "priority", "retries"];
 
 /** Returns a completed job. Only the first call for a queue runs a worker. */
 async function completedJob(queue) {
