@@ -101,6 +101,7 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 	t.Parallel()
 	releases := []string{"fdbaff2", "a0b27308", releaseWithoutDoubts, firstReleaseWithDoubts, "8b53eec8", "35f7402f", "907c9abd", "1cbd74df", "72d05dab", "89e06f09", "bbbdfcd0", "edeed75c", "a8a76005", "ff23bc86", "6db6954d", lastRelease}
 	withJournals, withResults, withDoubts := releases[1:], releases[2:], releases[3:]
+	withUnquotedLines := releases[1:slices.Index(releases, "9b260349")]
 	cases := map[string]struct {
 		script, stdout, starts string
 		only                   []string // the releases that the case applies to; nil means all
@@ -157,7 +158,7 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			touch free
 			$NEW run a b c --update --return {}.out -- sh -c './job {} >{}.out; echo {}'`,
 			stdout: "a b c", starts: "a,a,b,b,c,c"},
-		"unquoted lines": {only: withJournals, script: `
+		"unquoted lines": {only: withUnquotedLines, script: `
 			for flags in '' '--key k'; do
 				rm -f free; printf 'a x\nc\n' >lines
 				fails $OLD run --lines lines $flags --retries 0 -- sh -c './job {}'
