@@ -82,7 +82,9 @@ func TestPrefetch_readsTheSameAsSingleQueries(t *testing.T) {
 			t.Errorf("prefetched %d of %d tasks, and %d rows", len(w.tasks.order), len(n.seen), len(w.rows.cache))
 		}
 		for _, got := range w.tasks.order {
-			if want := jobstest.Must(scanCachedTask(w.db.row(taskSQL, got.n))); !reflect.DeepEqual(got, want) {
+			want := jobstest.Must(scanCachedTask(w.db.row(taskSQL, got.n)))
+			want.before = want.position() // as taskWriter.add sets it
+			if !reflect.DeepEqual(got, want) {
 				t.Errorf("prefetched the task\n%+v, want\n%+v", got, want)
 			}
 		}

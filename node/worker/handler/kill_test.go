@@ -19,6 +19,8 @@ func join(t *testing.T, pool *Pool, p *process) (*member, <-chan time.Time) {
 	end := sync.OnceFunc(func() {
 		killed <- time.Now()
 		p.err = errExited
+		p.writeMu.Lock()
+		defer p.writeMu.Unlock()
 		p.finishCalls(math.MaxInt64 - 1)
 		close(p.ended)
 	})

@@ -86,6 +86,8 @@ func TestRun_timeoutCountsFromTheLastBegin(t *testing.T) {
 			var killErr error
 			p.kill = func(err error) {
 				killErr = err
+				p.writeMu.Lock()
+				defer p.writeMu.Unlock()
 				p.finishCalls(0)
 				close(p.ended)
 			}
