@@ -7,8 +7,7 @@ import (
 	"io"
 	"strconv"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 // ID names a job: a UUID, written in lower case with hyphens.

@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 350
     # The tests compare with Debian 12's tools, and need root for their namespaces and mounts.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     defaults:
       run:
@@ -68,7 +68,7 @@ jobs:
       matrix:
         include:
           - runner: ubuntu-24.04-arm # the default nodes on AWS are arm64
-            image: golang:1.26-bookworm
+            image: golang:1.27-bookworm
           - runner: ubuntu-24.04
             image: golang:latest # the newest stable Go, which a newcomer installs
     runs-on: ${{ matrix.runner }}

@@ -1,8 +1,8 @@
 # shellcheck shell=sh disable=SC2034,SC2154
 # The part of setup.sh that builds or copies the binaries.
 
-# The oldest Go that should build the nodes. For go.mod, an older Go fetches 1.26.0, which lacks fixes in crypto/tls.
-patched_go=go1.26.8
+# The oldest Go that should build the nodes. For go.mod, an older Go fetches 1.27.0, which lacks the fixes since.
+patched_go=go1.27.5
 
 # check_binaries fails if prepare_binaries lacks Go or a file. A dry run only warns.
 check_binaries() {
@@ -47,7 +47,7 @@ take() {
 
 # choose_go makes an older Go switch to $patched_go, or warns that it cannot.
 choose_go() {
-	go_version=$(cd / && go env GOVERSION) || go_version='' # inside the module, Go would first fetch 1.26.0
+	go_version=$(cd / && go env GOVERSION) || go_version='' # inside the module, Go would first fetch 1.27.0
 	go_rank=$(rank_go "$go_version")
 	[ "${go_rank:-0}" -lt "$(rank_go "$patched_go")" ] || return 0
 

@@ -13,7 +13,7 @@ func TestRun_findsASystemCallThatThePlatformLacks(t *testing.T) {
 	tier.Slow(t)
 	t.Chdir(t.TempDir())
 	err := os.CopyFS(".", fstest.MapFS{
-		"go.mod":     {Data: []byte("module m\n\ngo 1.26\n")},
+		"go.mod":     {Data: []byte("module m\n\ngo 1.27\n")},
 		"main.go":    {Data: []byte(`package main; import "m/lib"; func main() { lib.F() }`)},
 		"lib/lib.go": {Data: []byte(`package lib; import "syscall"; func F() { syscall.Dup2(1, 2) }`)},
 	})
@@ -33,7 +33,7 @@ func TestRun_checksTheTestsOfEveryPackage(t *testing.T) {
 	for _, name := range []string{"lib", "lib_test"} {
 		t.Chdir(t.TempDir())
 		err := os.CopyFS(".", fstest.MapFS{
-			"go.mod":          {Data: []byte("module m\n\ngo 1.26\n")},
+			"go.mod":          {Data: []byte("module m\n\ngo 1.27\n")},
 			"main.go":         {Data: []byte(`package main; func main() {}`)},
 			"lib/lib.go":      {Data: []byte(`package lib`)},
 			"lib/lib_test.go": {Data: []byte(`package ` + name + `; import "syscall"; func f() { syscall.Gettid() }`)},

@@ -12,7 +12,7 @@ import (
 
 // lightImports lists the packages of other modules that a user of this package may have to download.
 // Unpacked, their modules must stay under 30 MB.
-var lightImports = []string{"github.com/google/uuid", "golang.org/x/sys/cpu"}
+var lightImports = []string{"golang.org/x/sys/cpu"}
 
 // For a program, "go mod tidy" downloads what its packages import, and also what their tests import.
 func TestImports_tidyNeedsOnlyLightModules(t *testing.T) {

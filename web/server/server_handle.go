@@ -132,7 +132,7 @@ func unmarshal(text []byte, v any) error {
 
 // translateJSONError converts an error from decoding into v into one without Go types.
 func translateJSONError(err error, v any) error {
-	// This comes first, since Go 1.27 wraps it in an UnmarshalTypeError. Go 1.26 does not name the field.
+	// This comes first, since an UnmarshalTypeError wraps it.
 	if errors.As(err, new(base64.CorruptInputError)) {
 		return jobs.Errorf(jobs.CodeMalformed, "a field that holds bytes %s", upload.Base64Advice)
 	}
@@ -153,8 +153,8 @@ func translateJSONError(err error, v any) error {
 	return jobs.Errorf(jobs.CodeMalformed, "this is not a JSON object: %s", jobs.Clip(strings.TrimPrefix(err.Error(), "json: ")))
 }
 
-// fieldPath reduces the Field of an UnmarshalTypeError to the JSON names of the fields in t. Go 1.26 also lists
-// embedded structs. Go 1.27 also lists indexes and map keys, and spells the names as the request does.
+// fieldPath reduces the Field of an UnmarshalTypeError to the JSON names of the fields in t.
+// Field also lists indexes and map keys, and spells the names as the request does.
 func fieldPath(t reflect.Type, path string) string {
 	var names []string
 	for part := range strings.SplitSeq(path, ".") {

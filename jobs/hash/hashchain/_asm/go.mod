@@ -1,6 +1,6 @@
 module workmanager/jobs/hash/hashchain/_asm
 
-go 1.26
+go 1.27.0
 
 require github.com/mmcloughlin/avo v0.6.0
 

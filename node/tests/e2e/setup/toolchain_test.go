@@ -45,7 +45,7 @@ found() { :; }
 failed() { say "$1"; exit 1; }
 check_settings() { :; }
 prepare_binaries`
-	const patched = "go1.26.8"
+	const patched = "go1.27.5"
 	bin := t.TempDir()
 	jobstest.Check(t, harness.WriteExecutable(filepath.Join(bin, "go"), []byte(goCLI)))
 	mac := newMacTools(t)
@@ -55,28 +55,28 @@ prepare_binaries`
 		want                                  string // "" if the build fails
 		warns                                 bool
 	}{
-		{local: "go1.24.4", setting: "auto", inModule: "go1.26.0", want: patched},
-		{local: "go1.25.12", setting: "auto", inModule: "go1.26.0", want: patched},
-		{local: "go1.26rc2", setting: "auto", inModule: "go1.26.0", want: patched},
-		{local: "go1.26-devel_9f3a1c2 Mon Sep 1", setting: "auto", inModule: "go1.26.0", want: patched},
-		{local: "devel go1.24-9f3a1c2 Mon Sep 2", setting: "auto", inModule: "go1.26.0", want: patched},
-		{local: "go1.26.7-X:nodwarf5", setting: "local+auto", want: patched},
-		{local: "go1.27.1", setting: "go1.26.2+auto", want: patched},
+		{local: "go1.25.4", setting: "auto", inModule: "go1.27.0", want: patched},
+		{local: "go1.26.12", setting: "auto", inModule: "go1.27.0", want: patched},
+		{local: "go1.27rc2", setting: "auto", inModule: "go1.27.0", want: patched},
+		{local: "go1.27-devel_9f3a1c2 Mon Sep 1", setting: "auto", inModule: "go1.27.0", want: patched},
+		{local: "devel go1.25-9f3a1c2 Mon Sep 2", setting: "auto", inModule: "go1.27.0", want: patched},
+		{local: "go1.27.4-X:nodwarf5", setting: "local+auto", want: patched},
+		{local: "go1.28.1", setting: "go1.27.2+auto", want: patched},
 
 		{local: patched, setting: "local", want: patched},
-		{local: "go1.26.10", setting: "auto", want: "go1.26.10"},
-		{local: "go1.27rc1", setting: "auto", want: "go1.27rc1"},
-		{local: "go1.27-devel_9f3a1c2 Mon Mar 2", setting: "auto", want: "go1.27-devel_9f3a1c2 Mon Mar 2"},
-		{local: "go1.24.4", setting: "go1.27.1+auto", want: "go1.27.1"},
+		{local: "go1.27.10", setting: "auto", want: "go1.27.10"},
+		{local: "go1.28rc1", setting: "auto", want: "go1.28rc1"},
+		{local: "go1.28-devel_9f3a1c2 Mon Mar 2", setting: "auto", want: "go1.28-devel_9f3a1c2 Mon Mar 2"},
+		{local: "go1.25.4", setting: "go1.28.1+auto", want: "go1.28.1"},
 
-		{local: "go1.26.2", setting: "local", want: "go1.26.2", warns: true},
-		{local: "go1.26.2", setting: "path", want: "go1.26.2", warns: true},
-		{local: "go1.26.2", setting: "", want: "go1.26.2", warns: true},
-		{local: "go1.27.1", setting: "go1.26.2", want: "go1.26.2", warns: true},
+		{local: "go1.27.2", setting: "local", want: "go1.27.2", warns: true},
+		{local: "go1.27.2", setting: "path", want: "go1.27.2", warns: true},
+		{local: "go1.27.2", setting: "", want: "go1.27.2", warns: true},
+		{local: "go1.28.1", setting: "go1.27.2", want: "go1.27.2", warns: true},
 		{local: "custom", setting: "auto", want: "custom", warns: true},
-		{local: "go1.26.2", setting: "auto", unavailable: patched, want: "go1.26.2", warns: true},
-		{local: "go1.24.4", setting: "auto", inModule: "go1.26.0", unavailable: patched, want: "go1.26.0", warns: true},
-		{local: "go1.24.4", setting: "go1.27.1+auto", unavailable: "go1.27.1", warns: true},
+		{local: "go1.27.2", setting: "auto", unavailable: patched, want: "go1.27.2", warns: true},
+		{local: "go1.25.4", setting: "auto", inModule: "go1.27.0", unavailable: patched, want: "go1.27.0", warns: true},
+		{local: "go1.25.4", setting: "go1.28.1+auto", unavailable: "go1.28.1", warns: true},
 	} {
 		t.Run(row.local+","+row.setting+","+row.unavailable, func(t *testing.T) {
 			state := t.TempDir()
@@ -102,7 +102,7 @@ prepare_binaries`
 					t.Errorf("%s was built with %q, want %s", name, got, row.want)
 				}
 			}
-			if row.want != "go1.26.0" && strings.Contains(r.out, "downloading go1.26.0") {
+			if row.want != "go1.27.0" && strings.Contains(r.out, "downloading go1.27.0") {
 				t.Errorf("got the download of an unused toolchain: %s", r)
 			}
 		})
