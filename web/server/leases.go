@@ -137,7 +137,7 @@ func (s *leaseServer) leaseAny(w http.ResponseWriter, r *http.Request) error {
 // leaseTask serves POST /v1/work/{kind}. The response body is the job's input.
 func (s *leaseServer) leaseTask(w http.ResponseWriter, r *http.Request) error {
 	p := params{r: r}
-	q := jobs.LeaseQuery{Has: p.needs(), Worker: p.worker(), TTL: p.leaseDuration(), Wait: p.wait(), Max: p.number("jobs", 0, 1, api.MaxBatchJobs)}
+	q := jobs.LeaseQuery{Has: p.resources().Needs, Worker: p.worker(), TTL: p.leaseDuration(), Wait: p.wait(), Max: p.number("jobs", 0, 1, api.MaxBatchJobs)}
 	q.EnforceTimeout = p.enforceTimeout(q.Max)
 
 	var kinds []string

@@ -232,7 +232,6 @@ func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
 
 	spec := cron.Spec{CatchUp: cron.DefaultCatchUp}
 	var job submission
-	job.Retries = jobs.DefaultRetries
 	unknown := 0
 	for _, name := range slices.Sorted(maps.Keys(body)) {
 		var err error
@@ -260,6 +259,7 @@ func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
 		}
 	}
 
+	job.markOmitted()
 	task := &job.TaskSpec
 	wrong.add(checkScheduleArgs(task.Action.Args))
 
@@ -272,8 +272,8 @@ func decodeSchedule(text []byte, maxInput int64) (cron.Spec, error) {
 	spec.Retries = task.Retries
 	spec.Timeout = task.Needs.Timeout
 	spec.MaxBackoff = task.MaxBackoff
-	spec.OmitsRetries = body["retries"] == nil
-	spec.HasNoTimeout = body["timeout"] != nil && spec.Timeout == 0
+	spec.OmitsRetries = task.OmitsRetries
+	spec.HasNoTimeout = !task.OmitsTimeout && spec.Timeout == 0
 	return spec, wrong.err()
 }
 

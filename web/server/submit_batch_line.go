@@ -28,8 +28,6 @@ func (p *lineReader) read(line []byte) (l submission, err error) {
 	case !ok:
 		return p.parseSlow(line)
 	case l.isProgram:
-		l.Retries = jobs.DefaultRetries
-		l.OmitsRetries, l.OmitsTimeout = true, true
 		l.Input, err = p.receive(p.decoded)
 	default:
 		l.v1 = sha512.Sum512(p.decoded)

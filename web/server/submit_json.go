@@ -153,13 +153,9 @@ func (m *jobDecoder) finish(p *problems) submission {
 	return m.sub
 }
 
-// finishProgram applies the defaults of a program job, and the rules between its options.
+// finishProgram applies the rules between a program job's options.
 func (m *jobDecoder) finishProgram(p *problems) {
 	p.add(m.data.CheckOptionalInput())
-	m.sub.OmitsRetries, m.sub.OmitsTimeout = !m.found["retries"], !m.found["timeout"]
-	if m.sub.OmitsRetries {
-		m.sub.Retries = jobs.DefaultRetries
-	}
 	p.add(checkDelayOrRunAt("body", m.found["delay"], m.found["run_at"]))
 	for _, name := range timeOptions { // their errors come first
 		p.add(m.invalid[name])

@@ -50,7 +50,7 @@ var options = []option{
 	{"env", programJob, inJSON, func(s *submission, v value) error {
 		return cmp.Or(decodeValue(v, &s.Action.Env), checkEnv(s.Action.Env))
 	}},
-	{"retries", programJob, inJSON | inQuery | inSchedule, func(s *submission, v value) error { return v.integer(&s.Retries, 0, jobs.MaxRetries) }},
+	{"retries", programJob, inJSON | inQuery | inSchedule, setRetries},
 	{"program", programJob, inJSON, func(s *submission, v value) error { return v.text(&s.Action.Program, nil) }},
 	{"files", programJob, inJSON, func(s *submission, v value) error { return decodeValue(v, &s.fileRefs) }},
 	{"cores", programJob, inJSON | inQuery, setCores},
@@ -157,6 +157,14 @@ func (s *submission) combineOptions(in string, wrong *problems) {
 	}
 }
 
+// markOmitted marks the options that the kind's defaults may replace.
+func (s *submission) markOmitted() {
+	s.OmitsRetries, s.OmitsTimeout = !s.hasRetries, !s.hasTimeout
+	if s.OmitsRetries {
+		s.Retries = jobs.DefaultRetries
+	}
+}
+
 // checkKeyAllowed rejects an idempotency key for a unique job. A unique job replaces the waiting job of its group.
 // If two such jobs were resent to the other node in the opposite order, each would replace the other.
 func checkKeyAllowed(in, name, key string, g jobs.Group) error {
@@ -221,7 +229,7 @@ func setArgs(s *submission, v value) error {
 }
 
 // checkResource validates n, in which only the field parsed from v is set. It does nothing for a query parameter,
-// because params.needs validates those together.
+// because params.resources validates those together.
 func checkResource(v value, n jobs.Needs) error {
 	if v.isInQuery() {
 		return nil
@@ -244,7 +252,13 @@ func setArch(s *submission, v value) error {
 	return cmp.Or(v.text(&s.Needs.Arch, nil), checkResource(v, jobs.Needs{Arch: s.Needs.Arch}))
 }
 
+func setRetries(s *submission, v value) error {
+	s.hasRetries = !v.isNull()
+	return v.integer(&s.Retries, 0, jobs.MaxRetries)
+}
+
 func setTimeout(s *submission, v value) error {
+	s.hasTimeout = !v.isNull()
 	d, ok := timetext.ParseDuration(v.scalar(), jobs.MaxTimeout)
 	s.Needs.Timeout = d
 	switch {

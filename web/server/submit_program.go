@@ -46,25 +46,19 @@ func (p *params) readOptions(sub *submission, names []string, inBody map[string]
 // readProgramOptions reads the options of a query, except combinedOptions and those in inBody.
 func (p *params) readProgramOptions(sub *submission, inBody map[string]bool) {
 	p.readOptions(sub, queryOptions, inBody)
-	needs := p.needs() // the query's values must be valid even if the body overrides them
+	query := p.resources() // the query's values must be valid even if the body overrides them
 	if !inBody["cores"] {
-		sub.Needs.Cores = needs.Cores
+		sub.Needs.Cores = query.Needs.Cores
 	}
 	if !inBody["memory"] {
-		sub.Needs.Memory = needs.Memory
+		sub.Needs.Memory = query.Needs.Memory
 	}
 	if !inBody["timeout"] {
-		sub.Needs.Timeout = needs.Timeout
+		sub.Needs.Timeout, sub.hasTimeout = query.Needs.Timeout, query.hasTimeout
 	}
 	if !inBody["arch"] {
-		sub.Needs.Arch = needs.Arch
+		sub.Needs.Arch = query.Needs.Arch
 	}
-
-	isOmitted := func(name string) bool {
-		_, isInQuery := p.get(name)
-		return !isInQuery && !inBody[name]
-	}
-	sub.OmitsRetries, sub.OmitsTimeout = isOmitted("retries"), isOmitted("timeout")
 }
 
 // readCombinedOptions reads the combinedOptions of a job whose options are all in the query.
@@ -76,12 +70,11 @@ func (p *params) readCombinedOptions(sub *submission) {
 	sub.combineOptions("query", &p.problems)
 }
 
-// needs reads the resources that a job requires or a worker offers.
-func (p *params) needs() jobs.Needs {
-	var sub submission
+// resources reads the resourceOptions, which a job requires or a worker offers.
+func (p *params) resources() (sub submission) {
 	p.readOptions(&sub, resourceOptions, nil)
 	p.problems.add(sub.Needs.Check("query"))
-	return sub.Needs
+	return sub
 }
 
 // requestedLease reads the lease that a submitter requests on the new jobs. ttl is 0 for no lease.
@@ -141,7 +134,6 @@ func (s *submitServer) readProgramQuery(p *params, sub *submission, kind string)
 	p.mergeKey(sub, p.key())
 	p.mergeHeaders(sub)
 	sub.ack = p.ack()
-	sub.Retries = jobs.DefaultRetries
 	p.readProgramOptions(sub, nil)
 	if err := p.problems.err(); err != nil {
 		return err
@@ -150,11 +142,12 @@ func (s *submitServer) readProgramQuery(p *params, sub *submission, kind string)
 	return err
 }
 
-// prepareProgramJob sets the ID, the owner and the files of a program job, and validates the job.
+// prepareProgramJob sets the defaults, the ID, the owner and the files of a program job, and validates the job.
 func (s *submitServer) prepareProgramJob(ctx context.Context, sub *submission) (err error) {
 	if err := checkLeasable(&sub.TaskSpec); err != nil {
 		return err
 	}
+	sub.markOmitted()
 	sub.Owner = rights.OwnerOf(ctx)
 	if sub.ID, err = s.newID(ctx, sub.key); err == nil {
 		err = pinFiles(ctx, s.tasks, sub)

@@ -27,6 +27,8 @@ type submission struct {
 	delay                          time.Duration
 	hasGroup, isUnique, isParallel bool
 
+	hasRetries, hasTimeout bool // the option is given and not null; see markOmitted
+
 	// For hash jobs only:
 	v1          jobs.Value
 	iterations  uint64
