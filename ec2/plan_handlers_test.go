@@ -50,7 +50,6 @@ type app struct {
 	isMute  map[string]bool // workers that do not run handlers; "" is all
 	outside int             // slots of a worker outside the fleet
 	isStuck bool            // that worker asks, and takes no job
-	isOld   bool            // the workers report no IDs
 
 	queued, ended int64
 	running       []registry.RunningJob
@@ -202,9 +201,6 @@ func (a *app) runVersions(id string, w *appWorker) bool {
 	var report []ec2.Version
 	slots := 0
 	for _, v := range w.versions {
-		if a.isOld {
-			v.ID = ""
-		}
 		if v.State == ec2.VersionFailed {
 			v.Error, v.Stderr = "exit status 1", secret
 		}

@@ -43,7 +43,8 @@ const (
 
 // Version is a worker's report on a version of a handler program.
 type Version struct {
-	// ID identifies the registration, which is one version of a program as added to the nodes. A report may omit it.
+	// ID identifies the registration, which is one version of a program as added to the nodes.
+	// The number in Kind is not enough, because that of a removed version may be reused.
 	ID string
 	// Kind has the form NAME@VERSION.
 	Kind  string
@@ -54,15 +55,6 @@ type Version struct {
 	Error string
 	// Stderr is the tail of the failed start's output.
 	Stderr string
-}
-
-// isRegistration reports whether v describes the registration p. It prefers the ID, because the number of a removed version may
-// be reused.
-func (v Version) isRegistration(p *registry.Program) bool {
-	if v.ID == "" {
-		return v.Kind == p.Kind()
-	}
-	return v.ID == p.ID.String()
 }
 
 // isVersionOf reports whether v is any version of p's program.
@@ -161,7 +153,8 @@ func (h *machineHandlers) historyOf(p *registry.Program) *versionHistory {
 
 // findVersion returns the report on p, or the zero Version.
 func findVersion(reports []Version, p *registry.Program) Version {
-	if i := slices.IndexFunc(reports, func(v Version) bool { return v.isRegistration(p) }); i >= 0 {
+	id := p.ID.String()
+	if i := slices.IndexFunc(reports, func(v Version) bool { return v.ID == id }); i >= 0 {
 		return reports[i]
 	}
 	return Version{}
@@ -174,13 +167,8 @@ func (t *versionTracker) trackNewest(newest registry.Programs, a *allowance) {
 	for _, p := range newest {
 		id := p.ID.String()
 		t.newest[id] = &p
-		if before[id] != nil {
-			continue
-		}
-
-		a.isUnused[id] = true
-		if before != nil {
-			t.dropReportsWithoutID(&p)
+		if before[id] == nil {
+			a.isUnused[id] = true
 		}
 	}
 
@@ -202,20 +190,6 @@ func (t *versionTracker) merge(other versionRecords) {
 		if !isRemoved && hasRoom && r.Revision > old.Revision {
 			t.records[id] = r
 		}
-	}
-}
-
-// dropReportsWithoutID drops the reports that have no ID and match the new registration p by NAME@VERSION alone. They
-// describe a removed version whose number p has reused.
-func (t *versionTracker) dropReportsWithoutID(p *registry.Program) {
-	drop := func(reports []Version) []Version {
-		return slices.DeleteFunc(slices.Clone(reports), func(v Version) bool { return v.ID == "" && v.isRegistration(p) })
-	}
-	for _, m := range t.inventory.machines {
-		m.handlers.versions = drop(m.handlers.versions)
-	}
-	for id, reports := range t.unlisted {
-		t.unlisted[id] = drop(reports)
 	}
 }
 

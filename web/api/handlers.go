@@ -16,7 +16,7 @@ type HandlerVersion struct {
 	Error  string `json:"error,omitempty" validate:"max=1024"`  // why the last start has failed
 	Stderr string `json:"stderr,omitempty" validate:"max=2048"` // the end of that start's output
 
-	ID string `json:"id,omitempty" validate:"max=36"` // Program.ID, if a node has sent it
+	ID string `json:"id,omitempty" validate:"max=36"` // Program.ID
 	// Settling means that the version is ready, but none of its processes has yet run long enough to count as stable.
 	Settling bool `json:"settling,omitempty"`
 }

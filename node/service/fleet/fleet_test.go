@@ -46,7 +46,7 @@ func TestFleet_onlyItsOwnRouteHasTheStderrOfAFailedVersion(t *testing.T) {
 		if err := s.Step(t.Context(), now()); err != nil {
 			t.Fatal(err)
 		}
-		m.ReportHandlers(m.Status(0).Instances[0].ID, []api.HandlerVersion{{Kind: "app@1", State: api.HandlerFailed, Error: "exit status 3", Stderr: "hunter2"}})
+		m.ReportHandlers(m.Status(0).Instances[0].ID, []api.HandlerVersion{{ID: jobs.ID{}.String(), Kind: "app@1", State: api.HandlerFailed, Error: "exit status 3", Stderr: "hunter2"}})
 	}
 	full, _ := m.Fleet(t.Context())
 	if got := full.Instances[0].Handlers; got != "app@1 failed" {
