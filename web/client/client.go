@@ -217,12 +217,12 @@ func (c *Client) token() string {
 	return trimToken(c.Token)
 }
 
-// asciiText returns the text of a file of ASCII characters, which may be saved as UTF-16 or with a byte order mark.
+// asciiText returns the text of a file of ASCII characters in UTF-8, or in UTF-16 with a byte order mark.
 func asciiText(b []byte) []byte {
-	for _, mark := range []string{"\xEF\xBB\xBF", "\xFF\xFE", "\xFE\xFF"} {
-		b = bytes.TrimPrefix(b, []byte(mark))
+	if bytes.HasPrefix(b, []byte("\xFF\xFE")) || bytes.HasPrefix(b, []byte("\xFE\xFF")) {
+		return bytes.ReplaceAll(b[2:], []byte{0}, nil)
 	}
-	return bytes.ReplaceAll(b, []byte{0}, nil)
+	return bytes.TrimPrefix(b, []byte("\uFEFF"))
 }
 
 // trimToken removes what an editor or a shell may leave around a token: a byte order mark, white space and quotes.
@@ -241,6 +241,9 @@ func (c *Client) readTokenFile() error {
 	token := trimToken(string(asciiText(text)))
 	if token == "" {
 		return fmt.Errorf("read the token: %s is empty", path)
+	}
+	if strings.Contains(token, "\x00") {
+		return fmt.Errorf("read the token: %s has zero bytes; save it as UTF-8", path)
 	}
 	c.renewedToken.Store(&token)
 	return nil

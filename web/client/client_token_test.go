@@ -42,9 +42,18 @@ func TestToken_isReadFromItsFileForEachRequest(t *testing.T) {
 	if err := missing.Check(); err == nil || !strings.Contains(err.Error(), path) {
 		t.Errorf("a missing file gives %v", err)
 	}
+
+	if err := os.WriteFile(path, []byte("w\x00m\x00"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	unmarked := &client.Client{URLs: []string{url}, Token: "@" + path}
+	if err := unmarked.Check(); err == nil || !strings.Contains(err.Error(), "save it as UTF-8") {
+		t.Errorf("UTF-16 without a byte order mark gives %v", err)
+	}
+
 	c := &client.Client{URLs: []string{url}, Token: "@" + path}
 	defer c.Close()
-	for _, step := range []struct{ text, want string }{{"old\n", "old"}, {"", "old"}, {"new", "new"}} {
+	for _, step := range []struct{ text, want string }{{"old\n", "old"}, {"", "old"}, {"new", "new"}, {"\xFF\xFEl\x00e\x00", "le"}, {"\xFE\xFF\x00b\x00e", "be"}} {
 		if err := os.WriteFile(path, []byte(step.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
