@@ -54,6 +54,8 @@ import { Client } from "./workmanager.mjs";
 await new Client().work("js", (job) => { appendFileSync("started", job.input); return setTimeout(50, ""); }, { concurrency: 4 });`,
 }
 
+// The pair is upgraded and then rolled back, one node at a time.
+//
 // Guarantee: deployment.
 func TestUpgrade_clientsAndWorkersOfTheLastReleaseLoseAndRepeatNoJob(t *testing.T) {
 	tier.Long(t)
@@ -99,18 +101,22 @@ func TestUpgrade_clientsAndWorkersOfTheLastReleaseLoseAndRepeatNoJob(t *testing.
 			})
 		}
 	}
-	awaitWork()
-	for _, n := range p.nodes() {
-		p.a.awaitStatus(http.StatusOK, "/readyz?sync=true")
-		p.b.awaitStatus(http.StatusOK, "/readyz?sync=true")
-		n.Stop()
-		awaitWork()
+	install := func(binary string) {
+		for _, n := range p.nodes() {
+			p.a.awaitStatus(http.StatusOK, "/readyz?sync=true")
+			p.b.awaitStatus(http.StatusOK, "/readyz?sync=true")
+			n.Stop()
+			awaitWork()
 
-		n.binary = ""
-		n.up()
-		n.awaitStatus(http.StatusOK, "/readyz?sync=true")
-		awaitWork()
+			n.binary = binary
+			n.up()
+			n.awaitStatus(http.StatusOK, "/readyz?sync=true")
+			awaitWork()
+		}
 	}
+	awaitWork()
+	install(harness.Binary)
+	install(released)
 
 	harness.WriteText(t, filepath.Join(dir, "stop"), "")
 	for _, submitter := range submitters {
