@@ -79,7 +79,7 @@ func TestOrder_validatesFilePaths(t *testing.T) {
 	}
 }
 
-// The order of the files does not matter, and a job without files encodes as in earlier releases.
+// The order of the files does not matter, and a job without files encodes without the member "files".
 func TestOrder_filesEncodeCanonically(t *testing.T) {
 	_, a, err := withFiles("", "b", "a*").Job()
 	_, b, err2 := withFiles("", "a*", "b").Job()

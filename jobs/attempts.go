@@ -35,7 +35,7 @@ const (
 	lossExpired     = "the lease expired"
 	lossQuarantined = "the worker was quarantined"
 
-	// oldLossExpired is the text of lossExpired in the attempts that earlier releases have stored.
+	// oldLossExpired is the text of lossExpired in the attempts that 0.2.0 has stored.
 	oldLossExpired = "nothing was heard of the worker any more"
 )
 

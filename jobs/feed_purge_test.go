@@ -7,7 +7,8 @@ import (
 	"workmanager/jobs"
 )
 
-func TestReceive_erasesTheErrorThatAnOlderPurgeHasKept(t *testing.T) {
+// A row that 0.17.0 has purged is stored with its error.
+func TestReceive_erasesTheErrorOfAPurgedRow(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	failed, _ := jobs.Job{ID: jobs.ID{1}, Iterations: 1, Kind: "k"}.Born("a", now, nil).Fail("no file ann.jpg", now)
 	erased, _ := failed.Purge(now)
@@ -21,7 +22,7 @@ func TestReceive_erasesTheErrorThatAnOlderPurgeHasKept(t *testing.T) {
 		}
 	}
 	if got := jobs.Merge(older, erased); !got.Equal(erased) {
-		t.Errorf("the merge at the older node: got %+v, want %+v", got, erased)
+		t.Errorf("the merge at the node that stores the error: got %+v, want %+v", got, erased)
 	}
 	if got, isChanged := older.Purge(now); !isChanged || !got.Equal(erased) {
 		t.Errorf("a second purge: got %+v, want %+v", got, erased)

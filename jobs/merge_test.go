@@ -112,7 +112,7 @@ func TestBriefLaws(t *testing.T) {
 		if m := merge(x, y); m.Brief != nil && m.Job.Rank > jobs.Failed && len(m.Brief.Headers) > 0 {
 			t.Fatalf("a %s job has the headers %v", m.Job.Rank, m.Brief.Headers)
 		}
-		if x.Brief != nil { // an earlier release sends a later attempt back without the headers
+		if x.Brief != nil { // a later attempt without the headers, as stored up to 0.6.0
 			echo := jobs.Row{Job: x.Job, Brief: new(*x.Brief)}
 			echo.Brief.Headers = nil
 			echo.Brief.Run.Attempt++

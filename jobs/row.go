@@ -66,7 +66,7 @@ func (j Job) Hash() int64 {
 	s(j.Home)
 	u(j.OwnEpoch)
 
-	// Later releases added the fields below. Each group is hashed only if it is set, so that a row without it keeps
+	// The fields below are optional. Each group is hashed only if it is set, so that a row without it keeps
 	// its hash. All groups but the first begin with a marker, so that one group cannot be mistaken for another.
 	if j.Keep > 0 || j.ResumedFrom > 0 {
 		u(uint64(j.Keep))

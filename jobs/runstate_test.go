@@ -11,7 +11,7 @@ import (
 type startNode struct {
 	name    string
 	task    jobs.Task
-	isOlder bool // its release knows only Task.Started
+	isOlder bool // its state has only Task.Started, as stored up to 0.7.0
 }
 
 func (n *startNode) change(t jobs.Task) {
@@ -67,7 +67,7 @@ func TestReceive_mergesTheStartApartFromTheLease(t *testing.T) {
 		name        string
 		act         func(a, b *startNode)
 		want        jobs.Start
-		besideOlder jobs.Start // if either node has an earlier release: the start of the winning state
+		besideOlder jobs.Start // if either state was stored up to 0.7.0: the start of the winning state
 	}{
 		{"renewals at the peer", func(a, b *startNode) { a.start(first); b.renew(first) }, first, none},
 		{"a later lease at the peer", func(a, b *startNode) { a.start(first); b.renew(second) }, first, none},
@@ -103,14 +103,14 @@ func TestReceive_mergesTheStartApartFromTheLease(t *testing.T) {
 			}
 			exchange()
 			if exchange() {
-				t.Errorf("%s, older node %q: a second exchange changes a row", c.name, older)
+				t.Errorf("%s, older state at %q: a second exchange changes a row", c.name, older)
 			}
 			want := c.want
 			if older != "" {
 				want = c.besideOlder
 			}
 			if a.task.Started != want || b.task.Started != want {
-				t.Errorf("%s, older node %q: the starts are %v and %v, want %v", c.name, older, a.task.Started, b.task.Started, want)
+				t.Errorf("%s, older state at %q: the starts are %v and %v, want %v", c.name, older, a.task.Started, b.task.Started, want)
 			}
 		}
 	}

@@ -67,7 +67,7 @@ func TestFollow_timeoutSurvivesRenewalsAtAlternateNodes(t *testing.T) {
 		tasks[from] = tasks[from].Renew(clocks[from].Add(elapsed), time.Minute)
 		tasks[from].Revision++
 		row := jobs.Row{Brief: tasks[from].Brief(clocks[from].Add(elapsed))}
-		if i > 1 { // as if relayed by an earlier release
+		if i > 1 { // a row without the time left must not move the timeout
 			row.Brief.Run.TimeLeft = 0
 		}
 		tasks[to] = tasks[to].Follow(&row, clocks[to].Add(elapsed))
@@ -103,7 +103,7 @@ func TestRunAttempt_omitsOnlyUnstartedReleases(t *testing.T) {
 	}
 }
 
-func TestFollow_keepsUnstartedThatAnOldPeerDrops(t *testing.T) {
+func TestFollow_keepsUnstartedThatTheRowLacks(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	local := jobs.Task{}.Lease("w", now, time.Minute).EndAttempt(jobs.ID{1}, &jobs.TaskReport{Back: true, Unstarted: true}, now)
 	peer := jobs.Task{}.Follow(&jobs.Row{Brief: local.Brief(now)}, now).Lease("w", now, time.Minute)

@@ -292,8 +292,8 @@ type Task struct {
 	ReadyAt    time.Time     `json:"ready_at,omitzero"`     // when the latest delay or hold ended at this node
 	TimeoutAt  time.Time     `json:"timeout_at,omitzero"`   // when the node fails the current attempt; zero means never
 
-	// OmitsTimeout means that Needs.Timeout is the kind's default, which each lease looks up again. A job that 0.18.0 or an
-	// earlier release has stored lacks it, and so keeps its timeout.
+	// OmitsTimeout means that Needs.Timeout is the kind's default, which each lease looks up again. A job stored up to
+	// 0.18.0 lacks it, and so keeps its timeout.
 	OmitsTimeout bool `json:"omits_timeout,omitempty"`
 	// ProgressAt is when Done last changed in the current attempt. It is zero if Done has not, or if the time is unknown.
 	ProgressAt time.Time `json:"progress_at,omitzero"`
@@ -432,7 +432,7 @@ func (t Task) Resume(now time.Time, extend bool) Task {
 		return t
 	}
 	period := t.Period
-	if period == 0 { // stored by an earlier release, or received from the peer with no time left
+	if period == 0 { // stored by 0.2.0, or received from the peer with no time left
 		period = max(min(t.Due.Sub(t.Since), DefaultTaskLease), min(t.Due.Sub(now), MaxTaskLease))
 	}
 	if full := now.Add(period); extend && t.Phase == Leased || t.Due.After(full) {

@@ -271,7 +271,7 @@ func (w *rowWriter) insertIndexed(added []IndexedJob) (int64, error) {
 }
 
 // inSegment selects the tasks t of the run ?1 whose Source names the segment ?2. The segment "" selects
-// the jobs that an earlier release has submitted.
+// the jobs that were submitted up to 0.3.0.
 const inSegment = `t.tally IN (SELECT id FROM tallies WHERE owner = '' AND run = ?1 AND rank <= ?3) AND coalesce(t.info ->> '$.source.segment', '') = ?2`
 
 const (

@@ -12,7 +12,7 @@ import (
 	"workmanager/node/runner/rules"
 )
 
-// This file finds a job's result in another run with the same --key, or in the record of an earlier release. Reusing such a
+// This file finds a job's result in another run with the same --key, or in a record stored up to 0.3.0. Reusing such a
 // result is called adopting it, and the record that holds it is its owner. Below, a job's key is its idempotency key
 // (Record.Key), not the value of --key.
 
@@ -93,7 +93,7 @@ func (p *Planner) findEarlierVersion(j *Job, r *journal.Record, f rules.Facts, v
 	}
 }
 
-// adopt reuses the result that another run with the same --key, or an earlier release, recorded under the job's ID. On
+// adopt reuses the result that another run with the same --key, or a release up to 0.3.0, recorded under the job's ID. On
 // success it returns errPlanAgain, so that the job is planned again with its new record.
 func (p *Planner) adopt(ctx context.Context, j *Job, f rules.Facts, r, owner *journal.Record) (err error) {
 	if rules.HasOtherContent(f, owner) { // the other run finished the job after the key was chosen
@@ -232,8 +232,8 @@ func (p *Planner) CheckAdoptedVersion(r *journal.Record) {
 	}
 }
 
-// WarnOfDroppedCell warns that a result is outdated because an earlier release submitted its job, and left an empty cell
-// out of the command's arguments.
+// WarnOfDroppedCell warns that a result is outdated because a release up to 0.5.0 submitted its job, and left an empty
+// cell out of the command's arguments.
 func (p *Planner) WarnOfDroppedCell() {
 	p.resultWarnings.warn(p.cfg.describeOutdated([]string{emptyCellChange}, rules.Reuse))
 }

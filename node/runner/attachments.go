@@ -34,7 +34,7 @@ type attachments struct {
 	// everything but the input that determines its result. recipeParts omits
 	// the scripts, because a changed script does not by itself run a job again.
 	keyParts, recipeParts []string
-	// releasedParts, unless nil, returns recipeParts as earlier releases computed it. They included the files that the
+	// releasedParts, unless nil, returns recipeParts as 0.4.0 computed it, which included the files that the
 	// run itself writes below a --with directory.
 	releasedParts func() []string
 }

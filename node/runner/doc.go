@@ -58,7 +58,7 @@
 //	renew.go        keeps the records that a run relies on from expiring
 //	owners.go       assigns a file without a record that the wildcards of several jobs match
 //	baseline.go     watches a file again that has changed during a run
-//	adopt.go        finds a result in another run, or in the record of an earlier release
+//	adopt.go        finds a result in another run, or in a record stored up to 0.3.0
 //
 // An attempt and its results:
 //

@@ -336,8 +336,8 @@ func TestRun_watchesFileThatSecondShellNamesThroughVariable(t *testing.T) {
 	})
 }
 
-// runUnwatched runs a script over a, b and c, and returns the script. The records lack the files data/{}.fq, as those of an
-// earlier release do: the script names them through $HOME, which is unset at first and whose changes are ignored.
+// runUnwatched runs a script over a, b and c, and returns the script. The records lack the files data/{}.fq, as those stored
+// up to 0.4.0 do: the script names them through $HOME, which is unset at first and whose changes are ignored.
 func (m *testbed) runUnwatched(t *testing.T, cfg Config) string {
 	t.Helper()
 	const script = `: 'cat $HOME/{}.fq'; cat {}`

@@ -89,8 +89,8 @@ func (f *commandFrontend) namedFiles(j *JobSpec) (files []NamedFile) {
 	return files
 }
 
-// findPaths sets the command's possible file names. Those that earlier releases missed are kept apart in f.lexed and
-// f.quoted, since the records of those releases must not be compared on them.
+// findPaths sets the command's possible file names. Records lack those in f.lexed up to 0.6.0, and those in f.quoted
+// up to 0.7.0. They are kept apart, since such records must not be compared on them.
 func (f *commandFrontend) findPaths() {
 	c := f.command.Parsed
 	f.paths, f.expanded = c.Released().Paths(), expandPaths(c.Released())

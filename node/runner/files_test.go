@@ -16,7 +16,7 @@ import (
 	"workmanager/node/runner/template"
 )
 
-// The files before each named separator must stay those that earlier releases recorded.
+// The files before each named separator must stay those that were recorded up to 0.6.0 and 0.7.0; see findPaths.
 func TestNamedFiles_listsNewlyWatchedFilesLast(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("R", "data")

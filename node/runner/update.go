@@ -31,7 +31,7 @@ func (c *updateChecker) readUpdateFacts(j *JobSpec, files []journal.File) *rules
 	u := &rules.UpdateFacts{Job: job, Last: c.tracker.results.LastOfJob(job.Line, job.Patterns), Edits: c.tracker.baseline.edits}
 
 	var written []string // the files that the job wrote, according to the run's own journals
-	if u.Last == nil {   // an earlier release may have run the job
+	if u.Last == nil {   // a release up to 0.4.0 may have run the job
 		trace := c.tracker.ledger.traces()[j.Hash]
 		u.HasFailed, written = trace.IsIncomplete, trace.Written
 	}

@@ -33,8 +33,8 @@ var (
 	// python3.12.
 	interpreters          = strings.Fields("-f . source sh bash dash ksh zsh fish perl ruby node php Rscript julia tclsh")
 	versionedInterpreters = []string{"python", "lua"}
-	// scriptToken matches a quoted string, a word or a command separator in a shell script. It finds the same
-	// programs as in earlier releases, whose records have them; template.SimpleCommands would find others.
+	// scriptToken matches a quoted string, a word or a command separator in a shell script. It finds the
+	// programs that records have had since 0.3.0; template.SimpleCommands would find others.
 	scriptToken = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`'[^']*'|"[^"]*"|[^\s;&|<>()'"` + "`" + `]+|[;&|(\n` + "`" + `]`)
 	})
@@ -56,7 +56,7 @@ func hasScriptExtension(word string) bool {
 type commandVersion struct {
 	programs map[string]string // a fingerprint of the program and of each script
 	// missedPrograms has the programs and scripts that only the lexer finds. They are fingerprinted like other words, since
-	// earlier releases have recorded some of them so.
+	// records stored up to 0.6.0 have some of them so.
 	missedPrograms []string
 	// fingerprints has an entry for each program, each other file that the command names, and each variable.
 	// Only a changeFinder can compare them, and it does so across commands and directories.
@@ -70,17 +70,17 @@ type commandVersion struct {
 }
 
 const (
-	// saltEntry is the key in the fingerprints of the salt for the variables' hashes. Releases that did not compare
-	// variables lack it, and releases that did not compare the command's files stored oldSalt.
+	// saltEntry is the key in the fingerprints of the salt for the variables' hashes. Those stored up to 0.3.0 lack it,
+	// and the variables too. Those of 0.4.0 have oldSalt, and lack the command's files.
 	saltEntry = "$"
 	oldSalt   = "$"
-	// functionsEntry marks the fingerprints of releases that compare exported functions and quote empty cells. Its value
-	// is the constant exempt, so that earlier releases ignore the entry.
+	// functionsEntry marks the fingerprints stored since 0.6.0, which compares exported functions and quotes empty cells.
+	// Its value is the constant exempt, so that the entry never counts as a change.
 	functionsEntry = "()"
-	// lexerEntry marks, in the same way, the fingerprints of releases that take a script's words from the lexer. Only scripts
-	// with nestedSyntax or missedEntries have it.
+	// lexerEntry marks, in the same way, the fingerprints stored since 0.7.0, which takes a script's words from the lexer.
+	// Only scripts with nestedSyntax or missedEntries have it.
 	lexerEntry = "<<"
-	// emptyCellChange names the change from a release that did not quote empty cells.
+	// emptyCellChange names the change from the releases up to 0.5.0, which did not quote empty cells.
 	emptyCellChange = "the quoting of empty cells"
 	// exempt is the fingerprint of a file whose changes are ignored.
 	exempt = "-"
@@ -254,7 +254,7 @@ func findPresumedScript(words []string, parsed *template.Command) string {
 }
 
 // addWrapped adds to v.fingerprints the programs on the PATH that follow a wrapper or an assignment. They are not
-// among v.programs, since the records of earlier releases lack them.
+// among v.programs, since records stored up to 0.4.0 lack them.
 func (v *commandVersion) addWrapped(c *template.Command) {
 	for _, words := range append(c.SimpleCommands(), c.Arguments()) {
 		isWrapped := false // a wrapper such as nice or timeout has been seen
@@ -351,8 +351,8 @@ func (c *changeFinder) changedFrom(was map[string]string) (names []string) {
 	return c.withoutWritten(names, c.family)
 }
 
-// hasChanged reports whether an entry of the fingerprints differs. Entries that an earlier release did not record count as
-// unchanged.
+// hasChanged reports whether an entry of the fingerprints differs. Entries that the recording release did not know count as
+// unchanged; see saltEntry, functionsEntry and lexerEntry.
 func (v *commandVersion) hasChanged(name string, was map[string]string) bool {
 	salt, knowsVariables := was[saltEntry]
 	knowsFiles := knowsVariables && salt != oldSalt

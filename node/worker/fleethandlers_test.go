@@ -142,10 +142,10 @@ func (f *testFleet) getenv(name string) string {
 	return handle(f.t, f.client, fakeJob("env", name)).output
 }
 
-func TestFleetHandlers_getFilesAndACredentialAndAvoidAnOldNode(t *testing.T) {
+func TestFleetHandlers_getFilesAndACredentialAndAvoidANodeWithoutTheRoute(t *testing.T) {
 	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/v1/") {
-			t.Errorf("the old node got %s", r.URL)
+			t.Errorf("the node without the route got %s", r.URL)
 		}
 		w.Header().Set("Content-Type", api.MediaProblem)
 		w.WriteHeader(http.StatusNotFound)

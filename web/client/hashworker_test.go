@@ -199,14 +199,14 @@ func TestWorker_round_trip(t *testing.T) {
 
 func TestWorker_goes_to_the_other_node(t *testing.T) {
 	for name, broken := range map[string]func(*http.Request, []byte) (int, any){
-		"refused":     nil,
-		"stopping":    refuses(503, jobs.CodeStopping),
-		"busy":        refuses(503, jobs.CodeBusy),
-		"an old node": refuses(404, jobs.CodeNoRoute),
-		"disk full":   refuses(507, jobs.CodeDiskFull),
-		"internal":    refuses(500, jobs.CodeInternal),
-		"silent":      silent,
-		"garbage":     func(*http.Request, []byte) (int, any) { return 200, "hello" },
+		"refused":   nil,
+		"stopping":  refuses(503, jobs.CodeStopping),
+		"busy":      refuses(503, jobs.CodeBusy),
+		"no route":  refuses(404, jobs.CodeNoRoute),
+		"disk full": refuses(507, jobs.CodeDiskFull),
+		"internal":  refuses(500, jobs.CodeInternal),
+		"silent":    silent,
+		"garbage":   func(*http.Request, []byte) (int, any) { return 200, "hello" },
 		"few words": func(*http.Request, []byte) (int, any) {
 			return 200, map[string]any{"verdicts": []string{}, "leases": []int{1}}
 		},

@@ -36,7 +36,7 @@ func someReports(n int, mixed bool) (jobs.Worker, []jobs.Report, []int) {
 	return who, batch, of
 }
 
-// TestReports_quick: what our worker sends, now and before, is read without
+// TestReports_quick: what our worker sends is read without
 // encoding/json; what is otherwise is not, and taken or refused as it ever was.
 func TestReports_quick(t *testing.T) {
 	who, batch, of := someReports(8, true)
@@ -49,8 +49,8 @@ func TestReports_quick(t *testing.T) {
 	if err := json.Unmarshal([]byte(text), &req); err != nil {
 		t.Fatal(err)
 	}
-	if older, err := json.Marshal(req); err != nil || string(older) != text {
-		t.Errorf("an older worker would have written, %v,\n%s, not\n%s", err, older, text)
+	if plain, err := json.Marshal(req); err != nil || string(plain) != text {
+		t.Errorf("encoding/json writes, %v,\n%s, not\n%s", err, plain, text)
 	}
 
 	first := batch[0].ID.String()

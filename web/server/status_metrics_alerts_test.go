@@ -202,7 +202,7 @@ func TestAlerts_fire(t *testing.T) {
 	add("WorkmanagerJobsFail", map[string]string{`workmanager_all_kinds_jobs{job="workmanager",instance="a",state="failed"}`: "0x470 1x10"})
 	add("WorkmanagerJobsFail", map[string]string{`workmanager_jobs{job="workmanager",instance="a",state="failed"}`: "3x468 4 4 1x10"}) // older failures expire
 	add("well", map[string]string{`workmanager_jobs{job="workmanager",instance="a",state="failed"}`: "3x470 1x10"})
-	add("WorkmanagerLeasesLost", map[string]string{ // 12 at each node, and a runs the previous release
+	add("WorkmanagerLeasesLost", map[string]string{ // 12 at each node, and a lacks the metric of program jobs
 		`workmanager_leases_lost_total{job="workmanager",instance="a"}`:           "0x470 12x10",
 		`workmanager_leases_lost_total{job="workmanager",instance="b"}`:           "0x480",
 		`workmanager_all_kinds_leases_lost_total{job="workmanager",instance="b"}`: "0x470 12x10",
@@ -247,7 +247,7 @@ func TestAlerts_backupOld(t *testing.T) {
 		{"stopped, and restarted often", "36000x60", "0x60", "0+3600x60", "", 40},
 		{"never", "0x60", "0x60", "0x60", "", 30},
 		{"the node with the backup is down", "0x34 126000 stale", "0x60", "36000x60", "", 0},
-		{"an earlier release", "_", "_", "0x60", "", 0},
+		{"no metric", "_", "_", "0x60", "", 0},
 		{"another pair has backups", "0x60", "1+3600x60", "0x60", "other", 30},
 	} {
 		fmt.Fprintf(&tests, `  - name: %s

@@ -34,7 +34,7 @@ import (
 // Info describes a backup.
 type Info = store.BackupInfo
 
-// description is the JSON in a backup's trailer. Earlier releases write only Info, and ignore the rest.
+// description is the JSON in a backup's trailer. A backup made up to 0.3.0 has only Info.
 type description struct {
 	Info
 	DatabaseSHA256 string `json:"database_sha256,omitempty"`

@@ -101,7 +101,7 @@ func execSQL(t *testing.T, dir, statements string) string {
 	return dir
 }
 
-// fixtureStore returns a data directory with the database of an earlier release.
+// fixtureStore returns a data directory with a database from testdata.
 func fixtureStore(t *testing.T, name string) string {
 	text, err := os.ReadFile(filepath.Join("..", "testdata", name))
 	jobstest.Check(t, err)
@@ -189,7 +189,7 @@ func backupBytes(t *testing.T, dir string) []byte {
 	return b
 }
 
-// withOldTrailer returns a backup as earlier releases write it, without the checksums of the database.
+// withOldTrailer returns a backup as it was written up to 0.3.0, without the checksums of the database.
 func withOldTrailer(b []byte) []byte {
 	at := bytes.LastIndex(b, []byte(`,"database_sha256"`))
 	b = append(bytes.Clone(b[:at]), '}')

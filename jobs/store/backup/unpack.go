@@ -125,7 +125,7 @@ func (f *verification) explainMismatch(ctx context.Context, db *sql.DB, want des
 	switch want.DatabaseSHA256 {
 	case f.databaseSHA256:
 		isExplained = f.damagedFiles > 0
-	case "": // an earlier release wrote no checksum of the database, so rely on the hashes stored in it
+	case "": // a backup made up to 0.3.0 has no checksum of the database, so rely on the hashes stored in it
 		hasDamagedJob := slices.ContainsFunc(f.inDatabase, func(l LostBlob) bool { return !l.IsBlob() })
 		hasDamagedBlob := f.damagedFiles > 0 || slices.ContainsFunc(f.inDatabase, func(l LostBlob) bool { return l.Reason == store.ReasonDamaged })
 		isExplained = hasDamagedBlob && !hasDamagedJob

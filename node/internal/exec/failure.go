@@ -161,7 +161,7 @@ var (
 		`^(?:exceeded|it was beyond|it reached|the files that it wrote filled) its limit of `)
 )
 
-// legacyFinalText is the text of joberr.ErrFinal in the reasons that earlier releases have stored.
+// legacyFinalText is the text of joberr.ErrFinal in the reasons that 0.2.0 and 0.3.0 have stored.
 const legacyFinalText = "no other try can help"
 
 // CauseOf classifies the stored reason of a failed attempt.

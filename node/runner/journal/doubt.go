@@ -26,7 +26,7 @@ const (
 type InputChange uint32
 
 const (
-	InputUnknown InputChange = 0 // an earlier release or a worker ran the job
+	InputUnknown InputChange = 0 // a worker, or a release up to 0.5.0, ran the job
 	InputKept    InputChange = 1
 	InputChanged InputChange = 2
 )
@@ -40,7 +40,7 @@ func NewInputChange(description string) InputChange {
 // HasChanged reports whether an input is known to have changed.
 func (c InputChange) HasChanged() bool { return c >= InputChanged }
 
-// appendDoubts appends the optional last fields of a record or an attempt, which earlier releases ignore.
+// appendDoubts appends the optional last fields of a record or an attempt. Those stored up to 0.5.0 lack them.
 func appendDoubts(b []byte, change InputChange, doubts []Doubt) []byte {
 	if change == InputUnknown && len(doubts) == 0 {
 		return b

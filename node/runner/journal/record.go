@@ -74,7 +74,7 @@ type Record struct {
 	WroteTarget bool
 
 	// Files lists the further inputs as they were before the job, and in a Done record also the files that the job wrote.
-	// HasFiles is false in the records of earlier releases, which did not track such files.
+	// HasFiles is false in records stored up to 0.3.0, which do not track such files.
 	Files    []File
 	HasFiles bool
 	// HasGrown is set if another process seems to have appended to the input during the latest success.
@@ -117,8 +117,9 @@ const (
 	Received Role = 3 // a file that a host has returned, and that only this job has written
 	Salvaged Role = 4 // a file that a host has returned from a failed attempt
 
-	// Expansions marks a separator entry. The entries after it are inputs that earlier releases did not record, such as those
-	// that a script names through a wildcard or a variable. The first separator has no name.
+	// Expansions marks a separator entry. The entries after it are inputs that a record without the separator does not
+	// track. The first separator, stored since 0.5.0, has no name, and precedes the inputs that a script names through a
+	// wildcard or a variable.
 	Expansions Role = 5
 )
 
@@ -172,7 +173,7 @@ type Invocation struct {
 
 	// UsesHistory is set if the invocation skips the jobs that have succeeded in finished runs. See History.
 	UsesHistory bool `json:"history,omitempty"`
-	// IsImported is set if the segment was converted from the state of an earlier release.
+	// IsImported is set if the segment was converted from the state of 0.2.0 or 0.3.0.
 	IsImported bool `json:"imported,omitempty"`
 }
 
@@ -224,7 +225,7 @@ type Entry struct {
 	Event      *Event
 }
 
-// JobID returns the ID of a local job. It equals the ID that the private node of earlier releases gave the key.
+// JobID returns the ID of a local job. It equals the ID that the private node gave the key up to 0.3.0.
 func JobID(key string) jobs.ID { return jobs.KeyID("", "", key) }
 
 // FindFile returns the file with the given name, or nil.

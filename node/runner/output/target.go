@@ -222,7 +222,7 @@ func (t *Target) HasLeftover() bool {
 	return err == nil
 }
 
-// RemoveLeftovers removes the target's temporary file left by a killed run. Earlier releases named
+// RemoveLeftovers removes the target's temporary file left by a killed run. 0.2.0 named
 // the file after the job's key.
 func (t *Target) RemoveLeftovers(key string) {
 	path := Resolve(t.workDir, t.Name)

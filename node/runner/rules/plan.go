@@ -28,7 +28,7 @@ type Facts struct {
 	Files  []journal.File // the further inputs that exist
 	Edits  Edits
 
-	HasReleasedRecipe bool // Last.Recipe matches the job's recipe as an earlier release computed it
+	HasReleasedRecipe bool // Last.Recipe matches the job's recipe as 0.4.0 computed it
 
 	Update *UpdateFacts // nil without --update, and with --fresh
 	// ChangedFiles has the scripts and files of the command that have changed since Last, if --update acts on that.
@@ -326,7 +326,7 @@ func HasOtherContent(f Facts, owner *journal.Record) bool {
 	}
 
 	was, now := owner.Input.Sum, f.Input.Sum
-	if !owner.HasFiles { // an earlier release did not record the further inputs, so assume that they match
+	if !owner.HasFiles { // a record stored up to 0.3.0 lacks the further inputs, so assume that they match
 		return !f.IsFile && was != "" && now != "" && was != now
 	}
 	if !f.IsFile && was != now {

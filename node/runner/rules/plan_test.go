@@ -170,7 +170,7 @@ func TestChangedInput_trustsRecordWithoutExpansions(t *testing.T) {
 	f := Facts{Files: []journal.File{mark, {Name: "a_R1"}}}
 	r := &journal.Record{State: journal.Done, HasFiles: true}
 	if got := ChangedInput(f, r); got != "" {
-		t.Errorf("record of an earlier release: got %q, want no change", got)
+		t.Errorf("record of 0.4.0: got %q, want no change", got)
 	}
 	r.Files = []journal.File{mark}
 	if got := ChangedInput(f, r); got != "a_R1" {

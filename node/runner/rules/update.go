@@ -204,7 +204,7 @@ func isJobIncomplete(f Facts, d Decision) bool {
 }
 
 // supersedes reports whether an attempt, which may be nil, is the one that a record describes, or a later one. The
-// journal of results lacks the attempts of earlier releases and of workers.
+// journal of results lacks the attempts of workers, and those made up to 0.4.0.
 func supersedes(a *journal.Attempt, r *journal.Record) bool {
 	if a == nil {
 		return false

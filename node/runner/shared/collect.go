@@ -117,7 +117,7 @@ func (b *backend) checkUnrecordedResult(ctx context.Context, j *runner.Job, remo
 		j.Origin = runner.FromEarlier
 	}
 
-	// The job is from an earlier release or another machine, or a power cut has lost its record.
+	// The job is from another machine or a release up to 0.3.0, or a power cut has lost its record.
 	hasUnknownOrigin := remote.WasCompleted && !j.Reason.ContinuesRecord()
 	if hasUnknownOrigin {
 		if record.Input, err = b.Planner.Stamp(ctx, j, record.Input); err != nil {

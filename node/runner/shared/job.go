@@ -46,9 +46,9 @@ type Spec struct {
 	Key    string // the idempotency key
 	Name   string // the input's name
 	IsFile bool
-	// Args is the command. Words is the command with the input inserted verbatim, as earlier releases submitted it.
+	// Args is the command. Words is the command with the input inserted verbatim; see form.isVerbatim.
 	Args, Words []string
-	// ReleasedArgs is the command as earlier releases submitted it if an empty cell (a column of the input) is a whole word
+	// ReleasedArgs is the command as it was submitted up to 0.5.0 if an empty cell (a column of the input) is a whole word
 	// of a shell script. Args has '' for such a cell, and ReleasedArgs has nothing. It is nil if there is no such cell.
 	ReleasedArgs []string
 	OutputName   string

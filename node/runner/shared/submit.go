@@ -44,7 +44,7 @@ type submitter struct {
 type form struct {
 	isAttached      bool // the input, the files of the command and of --with, and --env are included
 	isOpenToWorkers bool // workers may lease the job
-	isVerbatim      bool // file names or lines in a script are unquoted, as in earlier releases
+	isVerbatim      bool // a script has the input unquoted, as file names were in 0.2.0, and lines up to 0.17.0
 	dropsEmptyCells bool // the command is Spec.ReleasedArgs
 }
 

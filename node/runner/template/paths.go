@@ -19,8 +19,8 @@ type Path struct {
 // Equal reports whether two paths name the same files, once their variables are replaced.
 func (p Path) Equal(other Path) bool { return p.text() == other.text() && p.IsGlob == other.IsGlob }
 
-// Released returns a copy of the command whose Paths and DerivedPaths split a script as the releases before the lexer
-// did. A record from such a release has only these files.
+// Released returns a copy of the command whose Paths and DerivedPaths split a script without the lexer. A record
+// stored up to 0.6.0 has only these files.
 func (c *Command) Released() *Command {
 	released := *c
 	released.isReleased = true
@@ -230,7 +230,7 @@ func optionValue(p Pattern) (Pattern, bool) {
 
 // splitScript splits text at blanks and shell operators, also inside quotes, and removes the quotes. With respectsQuotes it
 // keeps quoted text together, which only Released needs. It knows no comments or escapes, and must not learn them: it
-// determines which files the records of earlier releases have.
+// determines which files the records stored up to 0.6.0 have.
 func splitScript(script Pattern, respectsQuotes bool) (words []Path) {
 	var word Path
 	var quote rune

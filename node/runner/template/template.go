@@ -252,7 +252,7 @@ func (c *Command) QuotedWords(r input.Record) ([]string, error) { return c.quote
 // of a command, or the argument of eval.
 func (c *Command) LineWords(r input.Record) ([]string, error) { return c.quoteWords(r, "''", true) }
 
-// ReleasedWords is like QuotedWords, but inserts nothing for an empty cell, as earlier releases did.
+// ReleasedWords is like QuotedWords, but inserts nothing for an empty cell, as releases up to 0.5.0 did.
 func (c *Command) ReleasedWords(r input.Record) ([]string, error) { return c.quoteWords(r, "", false) }
 
 func (c *Command) quoteWords(r input.Record, emptyWord string, isLine bool) ([]string, error) {

@@ -32,7 +32,7 @@ func TestMonitorToken_isStoredApartAndCannotLogIn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var released struct{ Tokens []struct{ Role string } } // what the previous release reads
+	var released struct{ Tokens []struct{ Role string } }
 	if err := json.Unmarshal(b, &released); err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestMonitorToken_isStoredApartAndCannotLogIn(t *testing.T) {
 		roles = append(roles, token.Role)
 	}
 	if want := []string{Client, Operator, Worker, Client}; !slices.Equal(roles, want) {
-		t.Errorf("the previous release reads the roles %q, want %q", roles, want)
+		t.Errorf("the list of tokens has the roles %q, want %q", roles, want)
 	}
 
 	misplaced := filepath.Join(t.TempDir(), TokensFile)

@@ -104,7 +104,7 @@ func TestCron_outageRunsTheLatestSlotWithinTheCatchUp(t *testing.T) {
 	f.want("the problem afterwards", f.scheduleProblem(), "")
 }
 
-// An application sets its schedules at each start, and the first time after an upgrade adds the mark.
+// A schedule stored up to 0.17.0 lacks the mark, until its application sets it again.
 func TestCron_markingOmittedRetriesNeitherLosesNorRepeatsASlot(t *testing.T) {
 	f := start(t)
 	marked := hourly
@@ -114,11 +114,11 @@ func TestCron_markingOmittedRetriesNeitherLosesNorRepeatsASlot(t *testing.T) {
 	f.restartAfter(70 * time.Minute)
 	f.setSchedule(marked)
 	f.tick(0)
-	f.wantSlots("after the upgrade", "01:00")
+	f.wantSlots("with the mark", "01:00")
 
 	f.setSchedule(hourly)
 	f.tick(time.Minute)
-	f.wantSlots("after an older node has set it", "")
+	f.wantSlots("without the mark again", "")
 }
 
 func TestCron_purgedJobsHandlerMayRemoveAScheduleButNotRunIt(t *testing.T) {

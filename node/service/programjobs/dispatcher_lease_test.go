@@ -164,7 +164,7 @@ func TestExchange_sendsOnlyAChangedListOfWorkers(t *testing.T) {
 	exchange("b has restarted", 0, 0)
 	exchange("a has learned of the restart", 2, 2)
 	fromB.KnownVersion = ""
-	exchange("b is of an earlier release", 2, 2)
+	exchange("b knows no version", 2, 2)
 	a.pass(time.Hour)
 	a.step()
 	exchange("the workers have gone", 0, 0)

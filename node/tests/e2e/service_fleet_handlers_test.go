@@ -56,7 +56,7 @@ func startHandlerFleet(t *testing.T, p *ec2Pair) *handlerFleet {
 	return f
 }
 
-// newProcessFleet starts a pair with --fleet process. builds has the binaries of older nodes.
+// newProcessFleet starts a pair with --fleet process. builds has the binaries of the nodes that run the last release.
 func newProcessFleet(t *testing.T, builds map[string]string, flags ...string) *handlerFleet {
 	t.Helper()
 	return startHandlerFleet(t, idleProcessFleet(t, builds, flags...))

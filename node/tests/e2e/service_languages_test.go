@@ -33,8 +33,8 @@ type driver struct {
 // interpreters maps file name extensions to the programs that run such files.
 var interpreters = map[string]string{".py": "python3", ".mjs": "node"}
 
-// forEachLanguage runs a test with each client, and at soak size with those of two releases. So the
-// drivers use only what the older release has.
+// forEachLanguage runs a test with each client, and at soak size with those of the last release too. So the
+// drivers use only what that release has.
 func forEachLanguage(t *testing.T, test func(*testing.T, driver)) {
 	t.Parallel()
 	for extension, interpreter := range interpreters {

@@ -11,7 +11,7 @@ import (
 
 // Guarantee: cron.
 func TestSchedule_ambiguousWeekdaysAreRefusedUnlessStored(t *testing.T) {
-	runScenarios(t, []scenario{{name: "an earlier release has stored the schedule", run: func(p *virtualPair) {
+	runScenarios(t, []scenario{{name: "0.18.0 has stored the schedule", run: func(p *virtualPair) {
 		spec := hourlySpec("")
 		spec.Cron = "0 9 ? * 2-6"
 		stored := cron.Schedule{ID: jobs.KeyID("", "", "stored"), Name: "stored", Spec: spec, ChangedAt: time.Now(), Version: 1}

@@ -93,7 +93,7 @@ const (
 	faultDuplicated
 	faultGarbled // a blob is corrupted or truncated in transit
 	faultFileDamaged
-	faultOlderPeer // a request comes from a release without program jobs
+	faultOlderPeer // a request comes from a node whose protocol is below wire.ProtoMin
 	faultKinds     // the number of kinds
 )
 

@@ -73,7 +73,7 @@ func TestRun_timeoutCountsFromTheLastBegin(t *testing.T) {
 		killedAfter  time.Duration
 		want         string
 	}{
-		{"an older client", false, nil, timeout + grace, timedOut},
+		{"a client that reports no begin", false, nil, timeout + grace, timedOut},
 		{"a late begin", true, frames{begin}, interval + timeout + grace, timedOut},
 		{"a second begin", true, frames{begin, wait, begin}, 3*interval + timeout + grace, timedOut},
 		{"no begin", true, nil, timeout + grace, ErrBlocked.Error()},

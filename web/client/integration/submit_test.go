@@ -67,7 +67,7 @@ func TestSubmit_everyWaySendsInputKeyAndDelay(t *testing.T) {
 	}
 }
 
-// Earlier clients and curl send the options in the query. A key must give the same job either way.
+// With curl, the options are in the query. A key must give the same job either way.
 func TestSubmit_repeatsAJobSentInTheQuery(t *testing.T) {
 	c := newNodeClient(t)
 	for _, input := range []string{"", "in"} {

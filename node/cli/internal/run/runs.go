@@ -222,8 +222,8 @@ func removeRuns(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode) err
 
 func removeRun(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode, dir string, r runRow) error {
 	how := journal.KeepRecords
-	// Keep no history for a run whose jobs are at a node. An empty r.Run marks such a run that was imported from an
-	// earlier release.
+	// Keep no history for a run whose jobs are at a node. An empty r.Run marks such a run that was imported from
+	// 0.3.0 or earlier.
 	if r.Node != "" || r.Run == "" || dropsHistory() {
 		how = journal.KeepNothing
 	}
@@ -242,7 +242,7 @@ func removeRun(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode, dir 
 		ui.Say("removed run %s; its jobs stay at the node, since no job runs twice under --key %s", r.ID, template.Quote(r.Key))
 	case r.Node != "":
 		ui.Say("removed run %s; to delete its jobs at the node: workmanager job cancel --purge --run %s --node %s", r.ID, template.Quote(r.Run), strings.Fields(r.Node)[0])
-	case r.Run != "" && slices.ContainsFunc(r.info.Segments, isImported) && private.HasDatabase(dir): // the database holds outputs from an earlier release
+	case r.Run != "" && slices.ContainsFunc(r.info.Segments, isImported) && private.HasDatabase(dir): // the database holds outputs stored up to 0.3.0
 		return withPrivateNode(c, privateNode, dir, func(cl *client.Client) error { return shared.NewNode(cl).DropJobs(c.Context, r.Run) })
 	}
 	return nil
@@ -282,7 +282,7 @@ func removeHistory(c *cli.Context, ui *term.Terminal, privateNode *PrivateNode, 
 	return nil
 }
 
-// removeIndexedHistory erases the jobs of removed segments, and the history of earlier releases, from the private node.
+// removeIndexedHistory erases the jobs of removed segments, and the history stored up to 0.3.0, from the private node.
 func removeIndexedHistory(c *cli.Context, privateNode *PrivateNode, dir string) error {
 	if !private.HasDatabase(dir) {
 		return nil

@@ -175,7 +175,7 @@ func (x *Index) enterPhase(ctx context.Context, s *segment, reached phase) error
 		}
 	}
 
-	if s.IsImported && reached == stopped { // an earlier release may be running the jobs
+	if s.IsImported && reached == stopped { // a release up to 0.3.0 may be running the jobs
 		return nil
 	}
 
@@ -232,7 +232,7 @@ func (x *Index) deleteMissingSegments(ctx context.Context, listed []*journal.Seg
 			continue
 		}
 
-		// isReplaced is set if the segment was converted from an earlier release, and another such segment has the same run.
+		// isReplaced is set if the segment was converted by package legacy, and another such segment has the same run.
 		isReplaced := s.IsImported && slices.ContainsFunc(listed, func(other *journal.Segment) bool {
 			return x.segments[other.Name].IsImported && x.segments[other.Name].Run == s.Run
 		})

@@ -91,7 +91,7 @@ type cursor struct {
 	Offset     int64  `json:"offset"`
 	Run        string `json:"run,omitempty"` // Invocation.Tag
 	Phase      phase  `json:"phase,omitempty"`
-	IsImported bool   `json:"imported,omitempty"` // converted from a run of an earlier release; see package legacy
+	IsImported bool   `json:"imported,omitempty"` // converted from a run of 0.2.0 or 0.3.0; see package legacy
 	// HasEnded is set if the invocation has finished or was cancelled.
 	HasEnded bool `json:"ended,omitempty"`
 	// ResumedAll is as in journal.Event.
@@ -111,7 +111,7 @@ type segment struct {
 	runningOffset int64
 }
 
-// source returns the jobs.Source.Segment of the segment's jobs. Jobs imported from an earlier release have no Source.
+// source returns the jobs.Source.Segment of the segment's jobs. Jobs submitted up to 0.3.0 have no Source.
 func (s *segment) source(name string) string {
 	if s.IsImported {
 		return ""
@@ -229,7 +229,7 @@ func (x *Index) load(ctx context.Context) error {
 	}
 
 	x.segments = segments
-	return x.WritePause(ctx) // an earlier release or a crash may have left the pause file out of date
+	return x.WritePause(ctx) // a crash, or a release up to 0.3.0, may have left the pause file out of date
 }
 
 // sendHeartbeats reports the totals and the running jobs of the live invocations.

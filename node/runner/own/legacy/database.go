@@ -21,7 +21,7 @@ import (
 	"workmanager/web/client"
 )
 
-// database reads the jobs that earlier releases have left in the private node. A process of such a release may be hosting
+// database reads the jobs that 0.2.0 and 0.3.0 have left in the private node. A process of such a release may be hosting
 // the node.
 type database struct {
 	state  string

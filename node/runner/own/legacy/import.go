@@ -30,7 +30,7 @@ const (
 	noticeAfter  = time.Second
 )
 
-// Import converts the runs that earlier releases have left in the state directory, except those that are still active. key
+// Import converts the runs that 0.2.0 and 0.3.0 have left in the state directory, except those that are still active. key
 // is the --key of the run that is about to start, or "". With nothing to import, Import makes a few system calls and takes
 // no lock. notice announces a slow import.
 func Import(ctx context.Context, state, key string, notice func(string)) error {
@@ -125,7 +125,7 @@ func lockImport(ctx context.Context, state string) (*os.File, error) {
 
 // readPending returns the tag hashes of the runs that are not imported yet; see tagsName.
 func readPending(state string) []string {
-	text, _ := os.ReadFile(filepath.Join(state, tagsName)) // absent unless an earlier release was used
+	text, _ := os.ReadFile(filepath.Join(state, tagsName)) // absent unless 0.2.0 or 0.3.0 was used
 	return strings.Fields(string(text))
 }
 
@@ -134,7 +134,7 @@ func isKeyPending(state, key string) bool {
 	return key != "" && slices.Contains(readPending(state), keyHash(key))
 }
 
-// legacyHash is the hash function of the earlier releases.
+// legacyHash is the hash function of 0.2.0 and 0.3.0.
 func legacyHash(parts ...string) string {
 	h := sha256.New()
 	for _, p := range parts {

@@ -15,7 +15,7 @@ import (
 	"workmanager/node/runner/journal"
 )
 
-// Names in the state directory. Processes of earlier releases use the first three names as well.
+// Names in the state directory. Processes of 0.2.0 and 0.3.0 use the first three names as well.
 const (
 	dataName   = "node"
 	lockName   = dataName + "/lock" // has the ID of the hosting process

@@ -1,7 +1,7 @@
 // Package private runs the private node, which lists the jobs of one user's local runs.
 //
 // A local run starts no node and writes only its journal (package journal). The private node is an index
-// of the journals: see package index. It also accepts runs of earlier releases, which submit their jobs.
+// of the journals: see package index. It also accepts runs of 0.2.0 and 0.3.0, which submit their jobs.
 //
 // The node has no dedicated process. The first process to need the node becomes the hosting
 // process, and others connect through a Unix socket. When the hosting process ends or is suspended,

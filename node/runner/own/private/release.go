@@ -9,26 +9,26 @@ import (
 	"workmanager/node/runner/journal"
 )
 
-// Earlier releases keep the results of runs only in the database, from which package legacy imports them. Every build
+// 0.2.0 and 0.3.0 keep the results of runs only in the database, from which package legacy imports them. Every build
 // rewrites the node's lock file when it opens the database, and this build then records the file's stamp: its
-// modification time and the process ID in it. A stamp that differs from the record therefore shows that an earlier
+// modification time and the process ID in it. A stamp that differs from the record therefore shows that such a
 // release has opened the database.
 const (
 	openedName  = dataName + "/opened"  // holds the recorded stamp
 	changedName = dataName + "/changed" // exists if this build has found that the recorded stamp no longer matches
 )
 
-// HasReleaseChanges reports whether an earlier release has opened the database in the state directory dir
+// HasReleaseChanges reports whether 0.2.0 or 0.3.0 has opened the database in the state directory dir
 // since ClearReleaseChanges.
 func HasReleaseChanges(dir string) bool {
 	if !HasDatabase(dir) {
 		return false
 	}
-	opened, _ := os.ReadFile(filepath.Join(dir, openedName)) // earlier releases do not write it
+	opened, _ := os.ReadFile(filepath.Join(dir, openedName)) // 0.2.0 and 0.3.0 do not write it
 	return string(opened) != lockStamp(dir) || journal.Stat(filepath.Join(dir, changedName)).Exists()
 }
 
-// ClearReleaseChanges records that the changes are imported. It has no effect while an earlier release hosts the node.
+// ClearReleaseChanges records that the changes are imported. It has no effect while 0.2.0 or 0.3.0 hosts the node.
 func ClearReleaseChanges(dir string) {
 	_ = os.Remove(filepath.Join(dir, changedName)) // at worst the import is repeated
 }

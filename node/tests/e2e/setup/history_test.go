@@ -171,7 +171,7 @@ func (h *history) setLimit(limit accountLimit) {
 	}
 }
 
-// prepareState saves the image that the previous release chose, if the history begins with its policy.
+// prepareState saves the image that 0.6.0 chose, if the history begins with its policy.
 func (h *history) prepareState(p place) {
 	if h.limits.before != oldPolicy {
 		return

@@ -115,8 +115,8 @@ func (a *account) setDNSServers(servers ...string) {
 	a.dnsServers = servers
 }
 
-// deniedByOldPolicy returns, for awsProxy.refuse, the calls that the operator.json of the previous
-// release does not allow.
+// deniedByOldPolicy returns, for awsProxy.refuse, the calls that the operator.json of 0.6.0
+// does not allow.
 func deniedByOldPolicy() map[string]string {
 	denied := map[string]string{}
 	for action := range strings.FieldsSeq(`DescribeAddresses AllocateAddress AssociateAddress ReleaseAddress

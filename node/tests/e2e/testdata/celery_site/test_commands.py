@@ -149,7 +149,7 @@ class AnyPool:
             self.assertEqual(ask(self.name, "stats")["pid"], self.worker.pid)
 
     def test_hung_loop_does_not_answer(self) -> None:
-        wait_for(lambda: self.name in listed(messages.REVOKED_KIND))  # where an older sender looks
+        wait_for(lambda: self.name in listed(messages.REVOKED_KIND))  # where a sender looks for all workers
         with hung(self.name, f"hung {self.pool}"):
             self.assertEqual(app.control.ping([self.name], timeout=1), [])
         self.assertEqual(ask(self.name, "ping"), {"ok": "pong"})

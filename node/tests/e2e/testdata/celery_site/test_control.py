@@ -368,7 +368,7 @@ class ControlTest(unittest.TestCase):
         self.assertEqual(app.control.broadcast("ping", pattern="control@*", timeout=60, **options), pong)
         self.assertEqual(app.control.broadcast("ping", pattern="other@*", **options), [])
 
-    def test_worker_is_listed_for_old_senders_and_as_listening(self) -> None:
+    def test_worker_is_found_and_listed_as_listening(self) -> None:
         self.start_blocking_task()
         self.assertEqual(control.find_workers({}), {WORKER})
         listening = private.list_kinds(clients.current(), kind=messages.CONTROL_KIND)

@@ -259,7 +259,7 @@ class Reserve(unittest.TestCase):
             ("long or old tasks", [plain], 0, [9.95, 9.85, 2], 1),
             ("the maximum", [plain], 0, recent * 100, 128),
             ("no response yet", [], 0, recent, 0),
-            ("an older node", [plain, {}], 0, recent, 0),
+            ("a batch without a lookup", [plain, {}], 0, recent, 0),
             ("a limit", [plain, limited], 0, recent, 0),
             ("a removed limit", [limited, plain], 0, recent, 3),
             ("a recent pause", [plain], 9.1, recent, 0),

@@ -270,7 +270,7 @@ class StartTest(NodeTest):
             (job,) = self.work_until_ended([self.submit()], self.start)
         self.assertEqual(self.client.output(job), b"started")
 
-    def test_earlier_release_causes_one_warning(self):
+    def test_refused_starts_cause_one_warning(self):
         with self.answering_starts(422, 422), recording() as records:
             jobs = self.work_until_ended([self.submit(), self.submit()], self.start)
         self.assertEqual([self.client.output(job) for job in jobs], 2 * [b"unsupported"])
