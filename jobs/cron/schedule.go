@@ -44,6 +44,7 @@ type Spec struct {
 	MaxBackoff time.Duration `json:"max_backoff,omitempty"`
 
 	// OmitsRetries means that the kind's default replaces Retries, which is then jobs.DefaultRetries.
+	// A schedule stored up to 0.17.0 lacks it, and so keeps its Retries.
 	OmitsRetries bool `json:"omits_retries,omitempty"`
 	// HasNoTimeout means that a Timeout of 0 was given, which the kind's default does not replace.
 	HasNoTimeout bool `json:"no_timeout,omitempty"`

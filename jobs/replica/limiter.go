@@ -23,7 +23,7 @@ type Permit struct {
 	Attempt int       `json:"attempt"`
 	// Revision is the lowest Task.Revision at which the stored attempt includes this lease.
 	Revision int `json:"revision,omitempty"`
-	// Lane identifies the job's owner and label. It is 0 if the peer runs a release that has no limit per label.
+	// Lane identifies the job's owner and label. It is 0 if the peer runs 0.18.0.
 	Lane int64 `json:"lane,omitempty"`
 }
 

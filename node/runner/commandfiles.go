@@ -159,7 +159,7 @@ func isInsideAny(dir Dir, roots []string, path string) bool {
 	})
 }
 
-// nestedSyntax matches the constructs in which releases without lexerEntry may have found other words.
+// nestedSyntax matches the constructs in which releases up to 0.6.0 may have found other words.
 var nestedSyntax = lazyregexp.New("<<|\\$[({']|[\\\\`]")
 
 // addFiles adds the files that the command names to v.fingerprints.

@@ -172,8 +172,8 @@ func (inv *invocation) begin() error {
 	return inv.ledger.check(inv.ledger.journal.Begin(inv.describe()))
 }
 
-// listJobsAtNode copies a run's jobs from the node into the journal. It is for a run that began under a release without
-// journals. Without these records, an invocation over a subset of the inputs would erase the other jobs.
+// listJobsAtNode copies a run's jobs from the node into the journal. It is for a run that began under 0.2.0, which had
+// no journals. Without these records, an invocation over a subset of the inputs would erase the other jobs.
 func (inv *invocation) listJobsAtNode(ctx context.Context) error {
 	var records []journal.Record
 	occurrences := map[string]int{}

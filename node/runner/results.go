@@ -115,7 +115,7 @@ func (b *resultTracker) listInputs(j *JobSpec, input journal.Stamp, files []jour
 	}
 
 	for _, f := range slices.Concat([]journal.File{{Name: j.Name, Stamp: input}}, matched, files) {
-		if f.Role == journal.Expansions && f.Name != "" { // every release that recorded attempts had the first separator's files
+		if f.Role == journal.Expansions && f.Name != "" { // attempts, which are recorded since 0.5.0, always have the first separator's files
 			inputs = append(inputs, f)
 			continue
 		}

@@ -377,7 +377,7 @@ func (v *commandVersion) hasChanged(name string, was map[string]string) bool {
 	return before != now
 }
 
-// mayBeOtherWord reports whether an entry may have appeared or vanished only because a release without lexerEntry split the
+// mayBeOtherWord reports whether an entry may have appeared or vanished only because a release up to 0.6.0 split the
 // script into other words. before is the entry's value under that release.
 func (v *commandVersion) mayBeOtherWord(name, before string) bool {
 	if _, isProgram := v.programs[name]; isProgram || strings.HasPrefix(name, "$") {
@@ -390,8 +390,8 @@ func (v *commandVersion) mayBeOtherWord(name, before string) bool {
 	return before == "" && v.watched.all[i].isInScript
 }
 
-// hasDroppedCell reports whether a job has an empty cell, and last ran under a release that left such cells out of the
-// arguments. The parameter was holds the fingerprints of that run, or nil if they are unknown.
+// hasDroppedCell reports whether a job has an empty cell, and last ran under a release up to 0.5.0, which left such
+// cells out of the arguments. The parameter was holds the fingerprints of that run, or nil if they are unknown.
 func hasDroppedCell(c *CommandLine, j *JobSpec, was map[string]string) bool {
 	return was != nil && was[functionsEntry] == "" && c.Parsed.HasEmptyWord(j.Input)
 }

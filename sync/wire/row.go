@@ -321,8 +321,7 @@ func checkRow(j *jobs.Job, seen uint64) error {
 	return nil
 }
 
-// applyRestartedCheckpoint sets the checkpoint of a rolled-back job. Any other checkpoint in the row comes
-// from a release without rollbacks.
+// applyRestartedCheckpoint sets the checkpoint of a rolled-back job, in place of any other in the row.
 func applyRestartedCheckpoint(j *jobs.Job, p jobs.Progress, seen uint64) error {
 	has := seen>>rowRestarted&1 == 1
 	switch {

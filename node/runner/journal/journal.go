@@ -89,7 +89,7 @@ type Past struct {
 	IsActive     bool // another invocation of the run is live
 	WasCancelled bool
 	IsLocalOnly  bool // workers must not get the run's jobs; see EventLocalOnly
-	// IsUnlisted is set if a release without journals began the run, and its jobs are known only to its node.
+	// IsUnlisted is set if 0.2.0, which had no journals, began the run, and its jobs are known only to its node.
 	IsUnlisted bool
 	// Programs maps the Invocation.Version of each earlier invocation to its Invocation.Programs.
 	Programs map[string]map[string]string

@@ -162,7 +162,7 @@ func (r *oldRun) pendingSegments(stored []*storedJob) (pendingSegments []*pendin
 			pendingSegments = append(pendingSegments, byVersion[inv.Version])
 		}
 	}
-	if len(pendingSegments) == 0 { // the first release had no journals
+	if len(pendingSegments) == 0 { // 0.2.0 had no journals
 		pendingSegments = append(pendingSegments, &pendingSegment{invocation: r.convertInvocation(r.guessInvocation(stored), stored)})
 	}
 	last := pendingSegments[len(pendingSegments)-1]
@@ -170,7 +170,7 @@ func (r *oldRun) pendingSegments(stored []*storedJob) (pendingSegments []*pendin
 		last.events = append(last.events, e)
 	}
 
-	// Take from the database the jobs that the first release submitted, and that no later release has seen.
+	// Take from the database the jobs that 0.2.0 submitted, and that no later release has seen.
 	byID := map[jobs.ID]*storedJob{}
 	isReplaced := map[string]bool{} // jobs whose record comes from the database, not from the journal's entry
 	occurrences := map[string]int{}

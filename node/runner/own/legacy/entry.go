@@ -16,7 +16,7 @@ var states = map[string]journal.State{
 	stateImported: journal.Queued,
 }
 
-// stateImported is the state of a job that the first release has submitted. Its entry has only Name and WasDone.
+// stateImported is the state of a job that 0.2.0 has submitted. Its entry has only Name and WasDone.
 const stateImported = "imported"
 
 // entry is the state of one job. The last entry of a job wins. Most fields are as in journal.Record.

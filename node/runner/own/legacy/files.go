@@ -71,7 +71,7 @@ func readRuns(files []*os.File) (runs []*oldRun, _ error) {
 			err = r.replay(log)
 			_ = log.Close() // the file was only read
 		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the first release had no journals
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // 0.2.0 had no journals
 			return nil, err
 		}
 		runs = append(runs, r)
@@ -105,7 +105,7 @@ func tryLock(f *os.File) bool {
 }
 
 // remove deletes the files of a run, whose name file is locked. The name file is emptied first: a name without a journal
-// would look like a run of the first release.
+// would look like a run of 0.2.0.
 func remove(f *os.File) error {
 	if err := errors.Join(f.Truncate(0), f.Sync()); err != nil {
 		return err
