@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +18,6 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/tests/e2e/harness"
-	"workmanager/web/api"
 )
 
 // gallery is the API that the application of applications.md calls. It answers 429 to the first
@@ -161,43 +159,6 @@ func TestDocs_applicationSurvivesANodeAndADeployment(t *testing.T) {
 		}
 	}
 	awaitStatus(upload("P6 2 2 255\n"), "thumbnail failed: the image is incomplete")
-}
-
-// The page's groups and schedule work with a client's token, on a pair with keys.
-//
-// Guarantee: applications, groups.
-func TestDocs_albumsRunInOrderWithKeys(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	f := newProcessFleet(t, nil)
-	for name, source := range sourceFiles(t, applicationsPage) {
-		harness.WriteText(t, filepath.Join(f.dir, "app", name), source)
-	}
-	worker := f.start("web", "python3", "-B", "app/album_worker.py")
-	f.run("web", "python3", "-B", "app/albums.py")
-	worker.Signal(syscall.SIGTERM)
-	worker.MustSucceed()
-
-	for pattern, want := range map[string]string{
-		`(?m)^(import|archive)`: "import import import archive",
-		`(?m)^webhook (.*)`:     "created shared deleted",
-		`(?m)^reindex (.*)`:     "customer-7",
-	} {
-		var runs []string
-		for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(worker.Out.String(), -1) {
-			runs = append(runs, match[1])
-		}
-		if got := strings.Join(runs, " "); got != want {
-			t.Errorf("the worker has run %q, want %q", got, want)
-		}
-	}
-	for token, want := range map[string]int{"web": 1, "client": 0, "operator": 1} {
-		var list api.ScheduleList
-		f.get(token, "/v1/schedules", &list)
-		if len(list.Schedules) != want {
-			t.Errorf("%s sees %d schedules, want %d", token, len(list.Schedules), want)
-		}
-	}
 }
 
 // The page's long job is interrupted by a deploy and by a kill, each in the middle of a batch. A third

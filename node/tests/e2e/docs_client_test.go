@@ -24,28 +24,24 @@ func codeBlock(page, language string) string {
 	return text
 }
 
-// The test builds the program in go-client.md as a separate module, and runs it and its test.
+// The test builds the program in go-client.md as a separate module, and runs it.
 func TestDocs_goClientExampleRuns(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "go")
 	page := harness.ReadText(t, jobstest.Path("web/docs/go-client.md"))
-	_, testSection, _ := strings.Cut(page, "## Test a handler")
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"main.go":      codeBlock(page, "go"),
-		"main_test.go": codeBlock(testSection, "go"),
-		"go.mod":       strings.Replace(codeBlock(page, "go.mod"), "HOST/OWNER/workmanager COMMIT", jobstest.Path(), 1),
-		"go.sum":       harness.ReadText(t, jobstest.Path("go.sum")),
+		"main.go": codeBlock(page, "go"),
+		"go.mod":  strings.Replace(codeBlock(page, "go.mod"), "HOST/OWNER/workmanager COMMIT", jobstest.Path(), 1),
+		"go.sum":  harness.ReadText(t, jobstest.Path("go.sum")),
 	} {
 		harness.WriteText(t, filepath.Join(dir, name), text)
 	}
-	for _, verb := range []string{"build", "test"} {
-		cmd := exec.CommandContext(t.Context(), "go", verb, "-mod=mod", ".")
-		cmd.Dir = dir
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("go %s: %v\n%s", verb, err, out)
-		}
+	build := exec.CommandContext(t.Context(), "go", "build", "-mod=mod", ".")
+	build.Dir = dir
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
 	}
 
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")

@@ -203,7 +203,6 @@ func TestDocs_recipesForA429AndAFanOut(t *testing.T) {
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	dir := t.TempDir()
 	harness.WriteText(t, filepath.Join(dir, "polite.py"), sourceFiles(t, jobsPage)["polite.py"])
-	harness.WriteText(t, filepath.Join(dir, "fanout.py"), sourceFiles(t, jobstest.Path("web/docs/scheduling.md"))["fanout.py"])
 
 	command := append([]string{"WORKMANAGER_NODE=" + n.URL("")}, pythonCommand("check_application_recipes.py")...)
 	harness.OutputIn(t, dir, `env "$@"`, command...)

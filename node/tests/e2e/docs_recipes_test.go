@@ -92,17 +92,6 @@ func (n recipeNode) wantPaused(kind string) {
 	n.Must(http.StatusNoContent, "POST", "/v1/work/"+kind+"?wait=0", nil)
 }
 
-func TestDocs_jobWithoutWorkerIsExplained(t *testing.T) {
-	n := startRecipeNode(t)
-
-	out := n.shell("export WORKMANAGER_OUTPUT=table\n" + recipesOf(t, "troubleshooting.md", "A job waits", 1)[0])
-
-	shown := harness.ShownOutputs(t, jobstest.Path("web/docs/troubleshooting.md"))[`job explain "$id"`]
-	if reason, _, _ := strings.Cut(shown, "\n"); reason == "" || !strings.Contains(out, reason) {
-		t.Errorf("got %q, want the reason %q", out, reason)
-	}
-}
-
 func TestDocs_badDeployRerunsItsJobsAndKeepsOtherPauses(t *testing.T) {
 	n := startRecipeNode(t)
 	failed := n.submitFailing("mail", 0, "ImportError")

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -98,7 +97,7 @@ func TestDocs_name_what_there_is(t *testing.T) {
 }
 
 // sourceBlock matches a block of code whose first line is a comment with its file name.
-var sourceBlock = regexp.MustCompile("(?s)```(?:python|js|perl)\n((?:#|//) (\\w+\\.\\w+)\n.*?)```")
+var sourceBlock = regexp.MustCompile("(?s)```(?:python|js)\n((?:#|//) (\\w+\\.\\w+)\n.*?)```")
 
 // sourceFiles returns the files that a page asks its reader to save, by name.
 func sourceFiles(t *testing.T, page string) map[string]string {
@@ -243,7 +242,7 @@ func pythonExports(t *testing.T, variable string) string {
 }
 
 // withoutCommands are the pages that have no commands, or whose commands another test runs.
-var withoutCommands = []string{"CONTRIBUTING.md", "aws.md", "cli.md", "django.md", "failures.md", "glossary.md", "go-client.md", "guarantees.md", "index.md", "limits.md", "metrics.md", "migrating.md", "monitoring.md", "performance.md", "upgrading.md"}
+var withoutCommands = []string{"CONTRIBUTING.md", "aws.md", "cli.md", "design.md", "django.md", "failures.md", "glossary.md", "go-client.md", "guarantees.md", "index.md", "limits.md", "metrics.md", "migrating.md", "monitoring.md", "performance.md", "upgrading.md"}
 
 // TestDocs_commands runs every command of every page, in a network of its own,
 // where 10.0.0.1 and 10.0.0.2 are this machine. What says that it is not run says
@@ -251,7 +250,7 @@ var withoutCommands = []string{"CONTRIBUTING.md", "aws.md", "cli.md", "django.md
 func TestDocs_commands(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	harness.Need(t, true, "unshare", "ip", "bash", "curl", "jq")
+	harness.Need(t, true, "unshare", "ip", "bash", "curl", "jq", "perl")
 	if out, err := exec.CommandContext(t.Context(), "unshare", "-n", "-p", "--mount-proc", "--fork", "true").CombinedOutput(); err != nil {
 		t.Skipf("unsupported: no network of its own can be had: %v: %s", err, out)
 	}
@@ -275,7 +274,7 @@ func TestDocs_commands(t *testing.T) {
 				maps.Copy(sources, sourceFiles(t, applicationsPage))
 			}
 			for name, source := range sources {
-				harness.Need(t, false, cmp.Or(interpreters[filepath.Ext(name)], "perl")) // Perl has no client
+				harness.Need(t, false, interpreters[filepath.Ext(name)])
 				harness.WriteText(t, filepath.Join(dir, name), source)
 			}
 			text = strings.Replace(text, "n=0 pids=\n", "n=0 pids=\nserve './workmanager node'\n", 1) // pages are for whoever has one

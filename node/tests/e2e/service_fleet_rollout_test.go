@@ -34,12 +34,23 @@ func (f *handlerFleet) expectRollout(p *harness.Process, code int, stderr, versi
 	}
 }
 
-// The script runs at the node that does not lead. Only the first of its launches is within the hourly limit.
-func TestDocs_rolloutScriptDeploysToAnEmptyFleet(t *testing.T) {
+// The script deploys a good, a broken and a corrected version, at the node that does not lead.
+// Only the first of its launches is within the hourly limit.
+func TestFleet_rolloutScriptDeploysToAnEmptyFleet(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	_, section, _ := strings.Cut(harness.ReadText(t, fleetPage), "\n### Deploy from a script\n")
-	script := harness.CodeBlock.FindStringSubmatch(section)[3]
+	const script = `set -e
+deploy() { workmanager program add app --serves thumbnail,publish --as web --with app --wait -- ./app/start.sh; }
+
+cp worker.py app/worker.py
+deploy                        # app@1
+
+{ echo 'import missing_library'; cat worker.py; } >app/worker.py
+if deploy; then exit 1; fi    # shows the traceback and removes app@2; app@1 serves
+
+{ echo 'import json'; cat worker.py; } >app/worker.py
+deploy                        # a new app@2
+`
 	f := newProcessFleet(t, nil, "--max-workers", "2", "--max-launches-per-hour", "1")
 	f.nodes = "https://" + f.b.Addr
 	harness.WriteText(t, filepath.Join(f.dir, "worker.py"), scriptReturning("'done'"))

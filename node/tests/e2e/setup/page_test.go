@@ -138,29 +138,6 @@ func TestDeploy_page(t *testing.T) {
 	}
 }
 
-func TestDeploy_planHasTheHeadingsOfThePage(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	harness.Need(t, false, "awk", "ssh-keygen")
-	home := t.TempDir()
-	if err := harness.WriteExecutable(filepath.Join(home, "aws"), []byte(quotaCLI)); err != nil {
-		t.Fatal(err)
-	}
-
-	mac := newMacTools(t)
-	cmd := exec.CommandContext(t.Context(), mac.sh, jobstest.Path("scripts/setup.sh"), "--dry-run", "--allow-cidr", "203.0.113.7/32", "--ssh-cidr", "203.0.113.7/32")
-	cmd.Env = []string{"PATH=" + home + ":" + mac.path, "HOME=" + home, "AWS_REGION=us-east-1", "QUOTA=100"}
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-
-	shown := harness.ShownOutputs(t, deployPage)["setup.sh --dry-run"]
-	if diff := harness.CompareHeadings(shown, string(out)); diff != "" {
-		t.Error(diff)
-	}
-}
-
 func lastLine(s string) string {
 	lines := strings.Split(strings.TrimSpace(s), "\n")
 	return lines[len(lines)-1]

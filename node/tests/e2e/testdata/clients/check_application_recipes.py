@@ -1,4 +1,4 @@
-"""Tests of polite.py in jobs.md and fanout.py in scheduling.md. They need those files, and a node."""
+"""Tests of polite.py in jobs.md, and of fanout.py. They need the first of those files, and a node."""
 
 from __future__ import annotations
 
