@@ -6,7 +6,7 @@ const require = createRequire(`${process.env.WORKMANAGER_E2E_NPM}/`);
 export default [
   require("@eslint/js").configs.recommended,
   {
-    languageOptions: { ecmaVersion: 2022 }, // Node.js 18
+    languageOptions: { ecmaVersion: 2026 }, // Node.js 26
     rules: {
       "no-undef": "off", // tsc checks names, and knows the globals
       "no-shadow": "error",
@@ -15,4 +15,5 @@ export default [
       eqeqeq: "error",
     },
   },
+  { files: ["**/web/assets/*.js"], languageOptions: { ecmaVersion: 2022 } }, // browsers
 ];

@@ -172,13 +172,14 @@ if [ -n "${WORKMANAGER_E2E_NPM:-}" ]; then
 	modules=$WORKMANAGER_E2E_NPM/node_modules
 	"$modules/.bin/eslint" --config .ci/eslint.config.mjs --max-warnings 0 web/clients/source/javascript node/tests/e2e/testdata/clients/c*.mjs node/tests/e2e/testdata/clients/installed \
 		node/tests/optiontest/testdata/*.mjs scripts/compare/*.mjs node/tests/e2e/testdata/monitoring/*.mjs node/tests/e2e/stops/testdata/*.mjs
-	"$modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --skipLibCheck --target es2022 --lib es2022 --module node16 \
+	"$modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --skipLibCheck --target es2026 --lib es2026 --module node20 \
 		--typeRoots "$modules/@types" --types node web/clients/source/javascript/*.mjs web/clients/*.mjs scripts/compare/*.mjs
 	typed=$(grep -l '^// @ts-check' web/assets/*.js)
 	# shellcheck disable=SC2086 # split into files
 	"$modules/.bin/eslint" --config .ci/eslint.config.mjs --max-warnings 0 $typed
+	# htm reads its values from "arguments", so the strict type of htm.bind(h) would take none.
 	# shellcheck disable=SC2086
-	"$modules/.bin/tsc" --noEmit --allowJs --strict --target es2022 --lib es2022,dom,dom.iterable --module es2022 $typed
+	"$modules/.bin/tsc" --noEmit --allowJs --strict --strictBindCallApply false --target es2022 --lib es2022,dom,dom.iterable --module es2022 $typed
 else
 	missing 'eslint and tsc: set WORKMANAGER_E2E_NPM to a directory with the npm packages of .ci/tools'
 fi

@@ -29,6 +29,10 @@ jobs:
           go-version: '1.27'
           check-latest: true
           cache: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+          package-manager-cache: false
       - name: Install the tools
         run: |
           sudo apt-get update

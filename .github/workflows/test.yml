@@ -110,5 +110,9 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+          package-manager-cache: false
       - name: go test ./...
         run: go test -json -timeout 40m ./... | go run ./scripts/testlog

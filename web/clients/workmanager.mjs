@@ -1,7 +1,7 @@
 // Code generated from web/clients/source/javascript by "go generate ./web". DO NOT EDIT.
 
 /**
- * A client and a worker for workmanager. It needs Node.js 18 or later and no packages.
+ * A client and a worker for workmanager. It needs Node.js 26 or later and no packages.
  *
  *     const queue = new Client();
  *     const job = await queue.submit("greet", { name: "Ann" });
@@ -32,6 +32,7 @@ import { inspect, types } from "node:util";
 
 // ---- web/clients/source/javascript/models.mjs
 // The public types: jobs, schedules, filters, actions, handlers and options.
+// An option's type includes undefined, for callers that compile with exactOptionalPropertyTypes.
 
 /** @typedef {number | string} Duration Seconds, or a string such as "10m". */
 
@@ -131,17 +132,17 @@ import { inspect, types } from "node:util";
  * Selects the jobs that meet all its conditions. No value may be empty or undefined.
  * @template {string} [Kind=string]
  * @typedef {object} Filter
- * @property {Job["state"] | "retrying" | "snoozed" | "scheduled" | "held"} [state]
- * @property {Kind} [kind]
- * @property {string} [group]
- * @property {string} [label]
- * @property {string} [owner]
- * @property {string} [run]
- * @property {string} [name]
- * @property {string} [search] The start of the name or the ID.
- * @property {string} [error] A part of the error of a failed job or, with the state "retrying", of the last attempt.
- * @property {string | string[]} [errorKey]
- * @property {Date | Duration} [since] The earliest submission, as a time or as a duration before now.
+ * @property {Job["state"] | "retrying" | "snoozed" | "scheduled" | "held" | undefined} [state]
+ * @property {Kind | undefined} [kind]
+ * @property {string | undefined} [group]
+ * @property {string | undefined} [label]
+ * @property {string | undefined} [owner]
+ * @property {string | undefined} [run]
+ * @property {string | undefined} [name]
+ * @property {string | undefined} [search] The start of the name or the ID.
+ * @property {string | undefined} [error] A part of the error of a failed job or, with the state "retrying", of the last attempt.
+ * @property {string | string[] | undefined} [errorKey]
+ * @property {Date | Duration | undefined} [since] The earliest submission, as a time or as a duration before now.
  */
 
 /**
@@ -238,47 +239,47 @@ import { inspect, types } from "node:util";
 
 /**
  * @typedef {object} SubmitOptions
- * @property {string} [key] Submitting again with the same key returns the same job.
- * @property {string} [name]
- * @property {string} [label]
- * @property {string[]} [args]
- * @property {number} [priority]
- * @property {number} [retries]
- * @property {Duration} [timeout]
- * @property {Duration} [delay]
- * @property {Date | string} [runAt]
- * @property {Duration} [maxBackoff]
- * @property {string} [group] The jobs of a group run one at a time, in order.
- * @property {boolean} [unique] The job replaces the unique ones of its group and kind that wait. It takes no key.
- * @property {boolean} [parallel] The job waits for nothing, and the other jobs of its group wait for it.
- * @property {"both" | "local"} [ack]
- * @property {JobHeaders} [headers] For the handler, such as a trace ID. They override those of the client's function.
+ * @property {string | undefined} [key] Submitting again with the same key returns the same job.
+ * @property {string | undefined} [name]
+ * @property {string | undefined} [label]
+ * @property {string[] | undefined} [args]
+ * @property {number | undefined} [priority]
+ * @property {number | undefined} [retries]
+ * @property {Duration | undefined} [timeout]
+ * @property {Duration | undefined} [delay]
+ * @property {Date | string | undefined} [runAt]
+ * @property {Duration | undefined} [maxBackoff]
+ * @property {string | undefined} [group] The jobs of a group run one at a time, in order.
+ * @property {boolean | undefined} [unique] The job replaces the unique ones of its group and kind that wait. It takes no key.
+ * @property {boolean | undefined} [parallel] The job waits for nothing, and the other jobs of its group wait for it.
+ * @property {"both" | "local" | undefined} [ack]
+ * @property {JobHeaders | undefined} [headers] For the handler, such as a trace ID. They override those of the client's function.
  */
 
 /**
  * @template {string} [Kind=string]
  * @typedef {object} ScheduleOptions
  * @property {string} cron Five fields, such as "30 2 * * *".
- * @property {string} [zone] Such as "Europe/Berlin"; UTC by default.
- * @property {Duration} [catchUp] How late a missed slot still runs; 24 hours by default.
- * @property {boolean} [overlap] A job does not wait for that of the previous slot.
+ * @property {string | undefined} [zone] Such as "Europe/Berlin"; UTC by default.
+ * @property {Duration | undefined} [catchUp] How late a missed slot still runs; 24 hours by default.
+ * @property {boolean | undefined} [overlap] A job does not wait for that of the previous slot.
  * @property {Kind} kind
  * @property {unknown} [data] The input, as for submit.
- * @property {string} [label]
- * @property {string[]} [args]
- * @property {number} [priority]
- * @property {number} [retries]
- * @property {Duration} [timeout]
- * @property {Duration} [maxBackoff]
- * @property {string} [owner] For operators.
+ * @property {string | undefined} [label]
+ * @property {string[] | undefined} [args]
+ * @property {number | undefined} [priority]
+ * @property {number | undefined} [retries]
+ * @property {Duration | undefined} [timeout]
+ * @property {Duration | undefined} [maxBackoff]
+ * @property {string | undefined} [owner] For operators.
  */
 
 /**
  * @typedef {object} LimitOptions
- * @property {number} [concurrency] The maximum number of running jobs.
- * @property {number} [perLabel] The same for each label. It implies fair.
- * @property {string} [rate] The attempts that may start per period, such as "100/1m".
- * @property {boolean} [fair] Labels take turns.
+ * @property {number | undefined} [concurrency] The maximum number of running jobs.
+ * @property {number | undefined} [perLabel] The same for each label. It implies fair.
+ * @property {string | undefined} [rate] The attempts that may start per period, such as "100/1m".
+ * @property {boolean | undefined} [fair] Labels take turns.
  */
 
 /**
@@ -323,13 +324,13 @@ import { inspect, types } from "node:util";
 
 /**
  * @typedef {object} WorkOptions
- * @property {number} [concurrency] The maximum number of running handlers; 1 by default.
- * @property {Duration} [shutdownTimeout] How long running handlers may continue after a stop; 25 by default.
- * @property {Duration} [lease] If the process dies, other workers get its jobs within this time; 30 by default.
- * @property {string} [name] The worker's name; by default the host name and the process ID.
- * @property {AbortSignal} [signal] Stops the worker, as SIGTERM does.
- * @property {boolean} [signals] Whether the worker handles SIGTERM and SIGINT; true by default.
- * @property {(error: unknown, job: Attempt) => unknown} [onError] Called once for each attempt that fails or times out.
+ * @property {number | undefined} [concurrency] The maximum number of running handlers; 1 by default.
+ * @property {Duration | undefined} [shutdownTimeout] How long running handlers may continue after a stop; 25 by default.
+ * @property {Duration | undefined} [lease] If the process dies, other workers get its jobs within this time; 30 by default.
+ * @property {string | undefined} [name] The worker's name; by default the host name and the process ID.
+ * @property {AbortSignal | undefined} [signal] Stops the worker, as SIGTERM does.
+ * @property {boolean | undefined} [signals] Whether the worker handles SIGTERM and SIGINT; true by default.
+ * @property {((error: unknown, job: Attempt) => unknown) | undefined} [onError] Called once for each attempt that fails or times out.
  *   The failure is final if error is a Permanent or job.retriesLeft is 0.
  */
 
@@ -495,12 +496,19 @@ function removeMiddle(error) {
 }
 
 /**
- * Returns the members of an AggregateError. Some errors are not native, such as a DOMException, and those of
- * another realm are no instances of Error.
+ * Like Error.isError, but it also accepts an object that only inherits from Error.prototype, as some libraries' errors do.
+ * @param {unknown} value
+ */
+function isError(value) {
+  return Error.isError(value) || value instanceof Error;
+}
+
+/**
+ * Returns the members of an AggregateError.
  * @param {unknown} error
  */
 function aggregatedErrors(error) {
-  return [property(error, "errors")].flat().filter((member) => types.isNativeError(member) || member instanceof Error);
+  return [property(error, "errors")].flat().filter(isError);
 }
 
 /**
@@ -709,10 +717,6 @@ function sleep(seconds, signal) {
 
 const MAX_PLAIN_DEPTH = 32; // ends the walk of a cycle
 
-/** Begins a string that stands for a number's text, which JSON of Node.js 18 and 20 can neither write nor read. */
-const NUMBER_MARK = `${randomUUID()}:`;
-const MARKED_NUMBER = new RegExp(`"${NUMBER_MARK}([^"]+)"`, "g");
-
 /**
  * Returns an input or output as bytes, with its media type.
  * @param {unknown} value
@@ -771,19 +775,18 @@ function resultToJSON(result) {
 function stringifyValue(root, convert, findLoss, onLoss) {
   if (isPlainJSON(root, MAX_PLAIN_DEPTH)) return JSON.stringify(root); // a replacer is several times slower
 
-  const json = JSON.stringify(root, function (key, member) {
+  return JSON.stringify(root, function (key, member) {
     if (member === null) return types.isDate(this[key]) ? onLoss("Invalid Date", key) : null;
 
     const value = typeof member === "object" ? convert(member) : member;
     const name = findLoss(value);
     if (name !== undefined) return onLoss(name, key);
 
-    if (typeof value === "bigint") return NUMBER_MARK + value;
+    if (typeof value === "bigint") return JSON.rawJSON(String(value));
     // As digits, this number would be read as a BigInt.
-    if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) return NUMBER_MARK + value.toExponential();
+    if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) return JSON.rawJSON(value.toExponential());
     return value;
   });
-  return json?.replace(MARKED_NUMBER, "$1");
 }
 
 /**
@@ -818,9 +821,7 @@ function convertObject(object) {
   if (types.isSet(object) || types.isTypedArray(object)) return [...object];
   if (types.isMap(object) && [...object.keys()].every((key) => typeof key === "string")) return Object.fromEntries(object);
 
-  // A DOMException is no native error, and the error of another realm is no instance of ours.
-  const isError = object instanceof Error || types.isNativeError(object);
-  return isError ? Object.assign({ name: object.name, message: object.message }, object) : object;
+  return isError(object) ? Object.assign({ name: object.name, message: object.message }, object) : object;
 }
 
 /**
@@ -875,19 +876,12 @@ function nameIfLost(value) {
  * @returns {any}
  */
 function parseValue(text) {
-  const value = JSON.parse(text); // it also checks the syntax, on which the rest relies
+  const value = JSON.parse(text); // a reviver is several times slower
   if (isPlainJSON(value, MAX_PLAIN_DEPTH) || !/(?<![\w."])\d{16}/.test(text)) return value;
 
-  let isInString = false;
-  const marked = text.replace(/\\.|"|-?\d[\d.eE+-]{15,}/g, (token) => {
-    if (token === '"') isInString = !isInString;
-    const isLarge = !isInString && /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token));
-    return isLarge ? `"${NUMBER_MARK}${token}"` : token;
-  });
-
-  return JSON.parse(marked, (_, member) => {
-    const isMarked = typeof member === "string" && member.startsWith(NUMBER_MARK);
-    return isMarked ? BigInt(member.slice(NUMBER_MARK.length)) : member;
+  return JSON.parse(text, (_, member, { source = "" }) => {
+    const isLarge = typeof member === "number" && !Number.isSafeInteger(member) && /^-?\d+$/.test(source);
+    return isLarge ? BigInt(source) : member;
   });
 }
 
@@ -1410,7 +1404,10 @@ function checkRange(name, value, max) {
 // ---- web/clients/source/javascript/signals.mjs
 // Shares one listener among all who wait for a process signal or an AbortSignal.
 
-/** Serves any number of subscribers with one listener, since Node.js warns of an event that has more than ten. */
+/**
+ * Serves any number of subscribers with one listener. Node.js warns of a process signal that has more than ten,
+ * and searches all the listeners of an AbortSignal to add one.
+ */
 class SharedListener {
   /** @type {Set<() => void>} */
   #subscribers = new Set();
@@ -1576,7 +1573,7 @@ class Availability {
 
   /** @param {string[]} urls */
   static of(urls) {
-    const key = [...urls].sort().join();
+    const key = urls.toSorted().join();
     const availability = Availability.#byURLs.get(key) ?? new Availability();
     Availability.#byURLs.set(key, availability);
     return availability;
@@ -2073,7 +2070,6 @@ function queryString(query = {}) {
 
 const MAX_FOLLOW_UPS = 10; // a handler that submits more is a producer, and must leave the margin to the others
 
-// Before Node.js 24, an active store adds about 0.5 µs to each await in the process.
 /** @type {AsyncLocalStorage<{parent: string, left: number}>} The current attempt's job, and its remaining follow-ups. */
 const followUps = new AsyncLocalStorage();
 
@@ -2760,11 +2756,10 @@ class TextSender {
  * @param {(done: (value?: unknown) => void) => void} register
  */
 async function waitForCall(seconds, register) {
-  let timeout;
-  await new Promise((resolve) => {
-    timeout = setTimeout(resolve, seconds * 1000);
-    register(resolve);
-  });
+  const { promise, resolve } = Promise.withResolvers();
+  const timeout = setTimeout(resolve, seconds * 1000);
+  register(resolve);
+  await promise;
   clearTimeout(timeout);
 }
 
@@ -3880,7 +3875,7 @@ class HandlerProcess {
       this.#closeIfDone();
     }, PROGRESS_INTERVAL * 1000);
     const frames = new FrameReader();
-    this.#socket.on("data", (chunk) => {
+    this.#socket.on("data", (/** @type {Buffer} */ chunk) => {
       for (const { frame, body } of frames.push(chunk)) {
         if (frame.type === "job") this.#execute(frame, body).catch((error) => this.#socket.destroy(error));
         if (frame.type === "cancel") this.#cancel(frame);
@@ -4413,12 +4408,12 @@ export class Client {
   /**
    * nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in client.env.
    * @param {object} [options]
-   * @param {string | string[]} [options.nodes]
-   * @param {string} [options.token] "@FILE" is read from that file for each request.
-   * @param {string} [options.ca] The path of the CA certificate.
-   * @param {Duration} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
-   * @param {(message: string) => void} [options.warn] Gets warnings, which by default go to stderr.
-   * @param {() => JobHeaders | undefined} [options.headers] Returns the headers of each submit, in the caller's async
+   * @param {string | string[] | undefined} [options.nodes]
+   * @param {string | undefined} [options.token] "@FILE" is read from that file for each request.
+   * @param {string | undefined} [options.ca] The path of the CA certificate.
+   * @param {Duration | undefined} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
+   * @param {((message: string) => void) | undefined} [options.warn] Gets warnings, which by default go to stderr.
+   * @param {(() => JobHeaders | undefined) | undefined} [options.headers] Returns the headers of each submit, in the caller's async
    *   context. If it fails, the job is stored without them.
    */
   constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {
@@ -5035,11 +5030,14 @@ export class FakeClient extends Client {
     fakeAccess.set(this, { changeOne: this.#changeOne, changeMatching: this.#changeMatching, matchingJobs: this.#matchingJobs });
   }
 
+  // Each override is marked as internal, so that the package's declarations keep the signature of Client's method.
+
   /**
    * @template {keyof Kinds & string} Kind
    * @param {Kind} kind
    * @param {SubmitArguments<Kinds[Kind]>} args
    * @returns {Promise<Job>}
+   * @internal
    */
   async submit(kind, ...args) {
     const [data, options = {}] = args;
@@ -5052,6 +5050,7 @@ export class FakeClient extends Client {
    * @param {Iterable<NewJob<Kinds, Kind>>} jobs
    * @param {Pick<SubmitOptions, "ack">} [options]
    * @returns {Promise<Job[]>}
+   * @internal
    */
   async submitMany(jobs, options = {}) {
     const calls = await bulkCalls(jobs, options, this.#headers);
@@ -5139,6 +5138,7 @@ export class FakeClient extends Client {
   /**
    * Adds the handlers, drains the queue and returns.
    * @type {Client<Kinds>["work"]}
+   * @internal
    */
   work = async (/** @type {any[]} */ ...args) => {
     const { handlers, onError } = workerConfig(args);
@@ -5149,7 +5149,10 @@ export class FakeClient extends Client {
     await this.drain();
   };
 
-  /** @param {Job | string} job */
+  /**
+   * @param {Job | string} job
+   * @internal
+   */
   async get(job) {
     return { ...this.#find(job).job };
   }
@@ -5157,6 +5160,7 @@ export class FakeClient extends Client {
   /**
    * Runs the job, after those that its group has before it. If it does not end, wait throws a TimeoutError at once.
    * @type {Client["wait"]}
+   * @internal
    */
   async wait(job, options = {}) {
     optionSeconds("timeout", options.timeout ?? Infinity);
@@ -5173,7 +5177,10 @@ export class FakeClient extends Client {
     return { ...entry.job };
   }
 
-  /** @type {Client["output"]} */
+  /**
+   * @type {Client["output"]}
+   * @internal
+   */
   async output(job, options) {
     const ended = await this.wait(job, options);
     if (ended.state !== "completed") throw new JobFailed(ended);
@@ -5181,7 +5188,10 @@ export class FakeClient extends Client {
     return Buffer.from(this.#find(job).output);
   }
 
-  /** @type {Client<Kinds>["setLimit"]} */
+  /**
+   * @type {Client<Kinds>["setLimit"]}
+   * @internal
+   */
   async setLimit(kind, options) {
     checkKind(kind);
     const limit = { ...this.#limits.get(kind), ...limitChanges(options) };
@@ -5192,6 +5202,7 @@ export class FakeClient extends Client {
   /**
    * Runs the job as wait does, and yields the text of its last attempt in one update.
    * @type {Client["follow"]}
+   * @internal
    */
   async *follow(job, options) {
     const { state, purged } = await this.wait(job, options);
@@ -5204,6 +5215,7 @@ export class FakeClient extends Client {
   /**
    * Records a schedule, which submits a job only in runSchedule.
    * @type {Client<Kinds>["setSchedule"]}
+   * @internal
    */
   async setSchedule(name, options) {
     const own = { ...options };
@@ -5215,11 +5227,15 @@ export class FakeClient extends Client {
     return { ...schedule };
   }
 
+  /** @internal */
   async schedules() {
     return [...this.#schedules.values()].map((schedule) => ({ ...schedule }));
   }
 
-  /** @type {Client["runSchedule"]} */
+  /**
+   * @type {Client["runSchedule"]}
+   * @internal
+   */
   async runSchedule(name, runOptions) {
     rejectGuards(runOptions);
     const schedule = this.#schedules.get(name);
@@ -5230,7 +5246,10 @@ export class FakeClient extends Client {
     return this.#add(kind, Buffer.from(schedule.data ?? "", "base64"), options);
   }
 
-  /** @type {Client["removeSchedule"]} */
+  /**
+   * @type {Client["removeSchedule"]}
+   * @internal
+   */
   async removeSchedule(name, options) {
     rejectGuards(options);
     if (!this.#schedules.delete(name)) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
@@ -5239,6 +5258,7 @@ export class FakeClient extends Client {
   /**
    * Yields the jobs that have ended, and never waits for more.
    * @type {Client["ended"]}
+   * @internal
    */
   async *ended(kind, { after } = {}) {
     if (kind === "") checkKind(kind);

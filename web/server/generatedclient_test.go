@@ -13,14 +13,14 @@ import (
 // Guarantee: applications.
 func TestGeneratedClient_submitsBothJobTypes(t *testing.T) {
 	tier.Long(t)
-	const tsc = "node_modules/.bin/tsc --strict --skipLibCheck --module nodenext --target es2022 --types node "
+	const tsc = "node_modules/.bin/tsc --strict --skipLibCheck --module nodenext --target esnext --types node "
 	for _, c := range []struct {
 		generator string
 		npm       string   // the variable that locates its npm packages, if it has any
 		program   string   // in testdata
 		commands  []string // URL stands for the node's
 	}{
-		{"openapi-typescript", "WORKMANAGER_E2E_NPM", "generated-client.mts", []string{
+		{"openapi-typescript", "WORKMANAGER_E2E_OPENAPI_TS", "generated-client.mts", []string{
 			"node_modules/.bin/openapi-typescript openapi.json --output schema.ts",
 			tsc + "main.mts",
 			"node main.mjs URL",

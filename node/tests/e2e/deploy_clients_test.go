@@ -77,7 +77,7 @@ func TestClients_packagesInstallAndRunAJob(t *testing.T) {
 			npm install --silent --offline --no-audit "$1"/workmanager-1.2.3-rc.1.tgz
 			"$3/.bin/jest" >&2
 			cp app.mjs typed.mts; cp app.mjs typed.cts
-			"$3/.bin/tsc" --strict --skipLibCheck --target es2022 --module node16 --typeRoots "$3/@types" --types node typed.mts typed.cts kinds.mts
+			"$3/.bin/tsc" --strict --exactOptionalPropertyTypes --skipLibCheck --target es2026 --module node20 --typeRoots "$3/@types" --types node typed.mts typed.cts kinds.mts
 			node typed.mjs; node typed.cjs`, dist, examples, filepath.Join(tools, "node_modules"), n.URL(""))
 		if got != "HELLO\nHELLO" {
 			t.Errorf("ESM and CommonJS printed %q, want HELLO twice", got)

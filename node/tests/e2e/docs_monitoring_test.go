@@ -75,11 +75,15 @@ func (rc *telemetryReceiver) receive(r *http.Request) error {
 	}
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
-	if r.URL.Path == "/v1/traces" {
-		rc.addSpans(data)
-		return nil
+	switch r.URL.Path {
+	case "/v1/traces":
+		addSpans(rc.spans, data)
+	case "/api/1/integration/otlp/v1/traces/": // Sentry's endpoint for OTLP
+		addSpans(rc.transactions, data)
+	default:
+		return rc.addEnvelope(string(data))
 	}
-	return rc.addEnvelope(string(data))
+	return nil
 }
 
 // addEnvelope reads Sentry's format: a header line, and then two lines for each item.
@@ -109,13 +113,13 @@ func (rc *telemetryReceiver) addEnvelope(envelope string) error {
 	return nil
 }
 
-// addSpans reads an ExportTraceServiceRequest of OTLP.
-func (rc *telemetryReceiver) addSpans(request []byte) {
+// addSpans adds the spans of an ExportTraceServiceRequest of OTLP to traces.
+func addSpans(traces map[string][]receivedSpan, request []byte) {
 	const resourceSpans, scopeSpans, spans, traceID, name, status, code = 1, 2, 2, 1, 5, 15, 3
 	const codeError = 2
 	for _, span := range protoFields(request, resourceSpans, scopeSpans, spans) {
 		trace := hex.EncodeToString(slices.Concat(protoFields(span, traceID)...))
-		rc.spans[trace] = append(rc.spans[trace], receivedSpan{
+		traces[trace] = append(traces[trace], receivedSpan{
 			name:    string(slices.Concat(protoFields(span, name)...)),
 			isError: slices.Contains(slices.Concat(protoFields(span, status, code)...), codeError),
 		})

@@ -57,7 +57,7 @@ func TestHarness_installReplacesAnOldNodeJS(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "timeout")
-	for version, want := range map[string]bool{"v8.17.0": true, "v18.20.4": true, "v20.20.2": false} {
+	for version, want := range map[string]bool{"v8.17.0": true, "v24.11.0": true, "v26.10.0": false} {
 		dir := t.TempDir()
 		for name, text := range map[string]string{
 			"node":       "echo " + version,

@@ -379,7 +379,7 @@ func axeCore(t *testing.T) string {
 	t.Helper()
 	dir := os.Getenv("WORKMANAGER_E2E_AXE")
 	if dir == "" {
-		t.Skip("needs axe-core: npm install axe-core@4.14.1 in a folder, and WORKMANAGER_E2E_AXE for its name")
+		t.Skip("needs axe-core: npm install axe-core@4.14.2 in a folder, and WORKMANAGER_E2E_AXE for its name")
 	}
 	script, err := os.ReadFile(filepath.Join(dir, "node_modules", "axe-core", "axe.min.js"))
 	if err != nil {

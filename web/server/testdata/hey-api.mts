@@ -22,7 +22,7 @@ await api.submitJob({ body: { kind: "mail", data: btoa(String.fromCharCode(...by
 for (const input of [blob, json, blob]) {
   const work = await api.leaseWork({ path, query: { wait: "20s", lease: "10m" } });
   assert.deepEqual(await (work.data as Blob).arrayBuffer(), await input.arrayBuffer());
-  const ticket = work.response.headers.get("Workmanager-Lease") ?? "";
+  const ticket = work.response?.headers.get("Workmanager-Lease") ?? "";
   assert.equal((await api.renewWork({ path: { ticket }, body: { done: 0.5 } })).data?.progress, 0.5);
   const job = await api.completeWork({ path: { ticket }, body: blob });
   const output = await api.getOutput({ path: { id: job.data?.id ?? "" } });

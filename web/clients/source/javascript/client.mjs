@@ -68,12 +68,12 @@ export class Client {
   /**
    * nodes, token and ca default to WORKMANAGER_NODE, WORKMANAGER_TOKEN and WORKMANAGER_CA, as in client.env.
    * @param {object} [options]
-   * @param {string | string[]} [options.nodes]
-   * @param {string} [options.token] "@FILE" is read from that file for each request.
-   * @param {string} [options.ca] The path of the CA certificate.
-   * @param {Duration} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
-   * @param {(message: string) => void} [options.warn] Gets warnings, which by default go to stderr.
-   * @param {() => JobHeaders | undefined} [options.headers] Returns the headers of each submit, in the caller's async
+   * @param {string | string[] | undefined} [options.nodes]
+   * @param {string | undefined} [options.token] "@FILE" is read from that file for each request.
+   * @param {string | undefined} [options.ca] The path of the CA certificate.
+   * @param {Duration | undefined} [options.retryFor] How long a call retries before it throws Unavailable; 30 by default.
+   * @param {((message: string) => void) | undefined} [options.warn] Gets warnings, which by default go to stderr.
+   * @param {(() => JobHeaders | undefined) | undefined} [options.headers] Returns the headers of each submit, in the caller's async
    *   context. If it fails, the job is stored without them.
    */
   constructor({ nodes, token, ca, retryFor = 30, warn = warnOnStderr, headers, ...unknown } = {}) {

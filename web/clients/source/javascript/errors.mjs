@@ -1,7 +1,7 @@
 // The error classes, and the text and stack trace that describe a failure.
 
 import { Buffer } from "node:buffer";
-import { inspect, types } from "node:util";
+import { inspect } from "node:util";
 
 /** @import { Duration, Job } from "./models.mjs" */
 
@@ -164,12 +164,19 @@ export function removeMiddle(error) {
 }
 
 /**
- * Returns the members of an AggregateError. Some errors are not native, such as a DOMException, and those of
- * another realm are no instances of Error.
+ * Like Error.isError, but it also accepts an object that only inherits from Error.prototype, as some libraries' errors do.
+ * @param {unknown} value
+ */
+export function isError(value) {
+  return Error.isError(value) || value instanceof Error;
+}
+
+/**
+ * Returns the members of an AggregateError.
  * @param {unknown} error
  */
 function aggregatedErrors(error) {
-  return [property(error, "errors")].flat().filter((member) => types.isNativeError(member) || member instanceof Error);
+  return [property(error, "errors")].flat().filter(isError);
 }
 
 /**

@@ -122,11 +122,14 @@ export class FakeClient extends Client {
     fakeAccess.set(this, { changeOne: this.#changeOne, changeMatching: this.#changeMatching, matchingJobs: this.#matchingJobs });
   }
 
+  // Each override is marked as internal, so that the package's declarations keep the signature of Client's method.
+
   /**
    * @template {keyof Kinds & string} Kind
    * @param {Kind} kind
    * @param {SubmitArguments<Kinds[Kind]>} args
    * @returns {Promise<Job>}
+   * @internal
    */
   async submit(kind, ...args) {
     const [data, options = {}] = args;
@@ -139,6 +142,7 @@ export class FakeClient extends Client {
    * @param {Iterable<NewJob<Kinds, Kind>>} jobs
    * @param {Pick<SubmitOptions, "ack">} [options]
    * @returns {Promise<Job[]>}
+   * @internal
    */
   async submitMany(jobs, options = {}) {
     const calls = await bulkCalls(jobs, options, this.#headers);
@@ -226,6 +230,7 @@ export class FakeClient extends Client {
   /**
    * Adds the handlers, drains the queue and returns.
    * @type {Client<Kinds>["work"]}
+   * @internal
    */
   work = async (/** @type {any[]} */ ...args) => {
     const { handlers, onError } = workerConfig(args);
@@ -236,7 +241,10 @@ export class FakeClient extends Client {
     await this.drain();
   };
 
-  /** @param {Job | string} job */
+  /**
+   * @param {Job | string} job
+   * @internal
+   */
   async get(job) {
     return { ...this.#find(job).job };
   }
@@ -244,6 +252,7 @@ export class FakeClient extends Client {
   /**
    * Runs the job, after those that its group has before it. If it does not end, wait throws a TimeoutError at once.
    * @type {Client["wait"]}
+   * @internal
    */
   async wait(job, options = {}) {
     optionSeconds("timeout", options.timeout ?? Infinity);
@@ -260,7 +269,10 @@ export class FakeClient extends Client {
     return { ...entry.job };
   }
 
-  /** @type {Client["output"]} */
+  /**
+   * @type {Client["output"]}
+   * @internal
+   */
   async output(job, options) {
     const ended = await this.wait(job, options);
     if (ended.state !== "completed") throw new JobFailed(ended);
@@ -268,7 +280,10 @@ export class FakeClient extends Client {
     return Buffer.from(this.#find(job).output);
   }
 
-  /** @type {Client<Kinds>["setLimit"]} */
+  /**
+   * @type {Client<Kinds>["setLimit"]}
+   * @internal
+   */
   async setLimit(kind, options) {
     checkKind(kind);
     const limit = { ...this.#limits.get(kind), ...limitChanges(options) };
@@ -279,6 +294,7 @@ export class FakeClient extends Client {
   /**
    * Runs the job as wait does, and yields the text of its last attempt in one update.
    * @type {Client["follow"]}
+   * @internal
    */
   async *follow(job, options) {
     const { state, purged } = await this.wait(job, options);
@@ -291,6 +307,7 @@ export class FakeClient extends Client {
   /**
    * Records a schedule, which submits a job only in runSchedule.
    * @type {Client<Kinds>["setSchedule"]}
+   * @internal
    */
   async setSchedule(name, options) {
     const own = { ...options };
@@ -302,11 +319,15 @@ export class FakeClient extends Client {
     return { ...schedule };
   }
 
+  /** @internal */
   async schedules() {
     return [...this.#schedules.values()].map((schedule) => ({ ...schedule }));
   }
 
-  /** @type {Client["runSchedule"]} */
+  /**
+   * @type {Client["runSchedule"]}
+   * @internal
+   */
   async runSchedule(name, runOptions) {
     rejectGuards(runOptions);
     const schedule = this.#schedules.get(name);
@@ -317,7 +338,10 @@ export class FakeClient extends Client {
     return this.#add(kind, Buffer.from(schedule.data ?? "", "base64"), options);
   }
 
-  /** @type {Client["removeSchedule"]} */
+  /**
+   * @type {Client["removeSchedule"]}
+   * @internal
+   */
   async removeSchedule(name, options) {
     rejectGuards(options);
     if (!this.#schedules.delete(name)) throw new WorkmanagerError(`no such schedule: ${name}`, 404, "not_found");
@@ -326,6 +350,7 @@ export class FakeClient extends Client {
   /**
    * Yields the jobs that have ended, and never waits for more.
    * @type {Client["ended"]}
+   * @internal
    */
   async *ended(kind, { after } = {}) {
     if (kind === "") checkKind(kind);

@@ -5,7 +5,6 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 const MAX_FOLLOW_UPS = 10; // a handler that submits more is a producer, and must leave the margin to the others
 
-// Before Node.js 24, an active store adds about 0.5 µs to each await in the process.
 /** @type {AsyncLocalStorage<{parent: string, left: number}>} The current attempt's job, and its remaining follow-ups. */
 const followUps = new AsyncLocalStorage();
 

@@ -103,7 +103,7 @@ export class HandlerProcess {
       this.#closeIfDone();
     }, PROGRESS_INTERVAL * 1000);
     const frames = new FrameReader();
-    this.#socket.on("data", (chunk) => {
+    this.#socket.on("data", (/** @type {Buffer} */ chunk) => {
       for (const { frame, body } of frames.push(chunk)) {
         if (frame.type === "job") this.#execute(frame, body).catch((error) => this.#socket.destroy(error));
         if (frame.type === "cancel") this.#cancel(frame);

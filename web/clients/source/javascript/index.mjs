@@ -1,5 +1,5 @@
 /**
- * A client and a worker for workmanager. It needs Node.js 18 or later and no packages.
+ * A client and a worker for workmanager. It needs Node.js 26 or later and no packages.
  *
  *     const queue = new Client();
  *     const job = await queue.submit("greet", { name: "Ann" });

@@ -1,4 +1,5 @@
 // The public types: jobs, schedules, filters, actions, handlers and options.
+// An option's type includes undefined, for callers that compile with exactOptionalPropertyTypes.
 
 /** @import { Buffer } from "node:buffer" */
 
@@ -100,17 +101,17 @@
  * Selects the jobs that meet all its conditions. No value may be empty or undefined.
  * @template {string} [Kind=string]
  * @typedef {object} Filter
- * @property {Job["state"] | "retrying" | "snoozed" | "scheduled" | "held"} [state]
- * @property {Kind} [kind]
- * @property {string} [group]
- * @property {string} [label]
- * @property {string} [owner]
- * @property {string} [run]
- * @property {string} [name]
- * @property {string} [search] The start of the name or the ID.
- * @property {string} [error] A part of the error of a failed job or, with the state "retrying", of the last attempt.
- * @property {string | string[]} [errorKey]
- * @property {Date | Duration} [since] The earliest submission, as a time or as a duration before now.
+ * @property {Job["state"] | "retrying" | "snoozed" | "scheduled" | "held" | undefined} [state]
+ * @property {Kind | undefined} [kind]
+ * @property {string | undefined} [group]
+ * @property {string | undefined} [label]
+ * @property {string | undefined} [owner]
+ * @property {string | undefined} [run]
+ * @property {string | undefined} [name]
+ * @property {string | undefined} [search] The start of the name or the ID.
+ * @property {string | undefined} [error] A part of the error of a failed job or, with the state "retrying", of the last attempt.
+ * @property {string | string[] | undefined} [errorKey]
+ * @property {Date | Duration | undefined} [since] The earliest submission, as a time or as a duration before now.
  */
 
 /**
@@ -207,47 +208,47 @@
 
 /**
  * @typedef {object} SubmitOptions
- * @property {string} [key] Submitting again with the same key returns the same job.
- * @property {string} [name]
- * @property {string} [label]
- * @property {string[]} [args]
- * @property {number} [priority]
- * @property {number} [retries]
- * @property {Duration} [timeout]
- * @property {Duration} [delay]
- * @property {Date | string} [runAt]
- * @property {Duration} [maxBackoff]
- * @property {string} [group] The jobs of a group run one at a time, in order.
- * @property {boolean} [unique] The job replaces the unique ones of its group and kind that wait. It takes no key.
- * @property {boolean} [parallel] The job waits for nothing, and the other jobs of its group wait for it.
- * @property {"both" | "local"} [ack]
- * @property {JobHeaders} [headers] For the handler, such as a trace ID. They override those of the client's function.
+ * @property {string | undefined} [key] Submitting again with the same key returns the same job.
+ * @property {string | undefined} [name]
+ * @property {string | undefined} [label]
+ * @property {string[] | undefined} [args]
+ * @property {number | undefined} [priority]
+ * @property {number | undefined} [retries]
+ * @property {Duration | undefined} [timeout]
+ * @property {Duration | undefined} [delay]
+ * @property {Date | string | undefined} [runAt]
+ * @property {Duration | undefined} [maxBackoff]
+ * @property {string | undefined} [group] The jobs of a group run one at a time, in order.
+ * @property {boolean | undefined} [unique] The job replaces the unique ones of its group and kind that wait. It takes no key.
+ * @property {boolean | undefined} [parallel] The job waits for nothing, and the other jobs of its group wait for it.
+ * @property {"both" | "local" | undefined} [ack]
+ * @property {JobHeaders | undefined} [headers] For the handler, such as a trace ID. They override those of the client's function.
  */
 
 /**
  * @template {string} [Kind=string]
  * @typedef {object} ScheduleOptions
  * @property {string} cron Five fields, such as "30 2 * * *".
- * @property {string} [zone] Such as "Europe/Berlin"; UTC by default.
- * @property {Duration} [catchUp] How late a missed slot still runs; 24 hours by default.
- * @property {boolean} [overlap] A job does not wait for that of the previous slot.
+ * @property {string | undefined} [zone] Such as "Europe/Berlin"; UTC by default.
+ * @property {Duration | undefined} [catchUp] How late a missed slot still runs; 24 hours by default.
+ * @property {boolean | undefined} [overlap] A job does not wait for that of the previous slot.
  * @property {Kind} kind
  * @property {unknown} [data] The input, as for submit.
- * @property {string} [label]
- * @property {string[]} [args]
- * @property {number} [priority]
- * @property {number} [retries]
- * @property {Duration} [timeout]
- * @property {Duration} [maxBackoff]
- * @property {string} [owner] For operators.
+ * @property {string | undefined} [label]
+ * @property {string[] | undefined} [args]
+ * @property {number | undefined} [priority]
+ * @property {number | undefined} [retries]
+ * @property {Duration | undefined} [timeout]
+ * @property {Duration | undefined} [maxBackoff]
+ * @property {string | undefined} [owner] For operators.
  */
 
 /**
  * @typedef {object} LimitOptions
- * @property {number} [concurrency] The maximum number of running jobs.
- * @property {number} [perLabel] The same for each label. It implies fair.
- * @property {string} [rate] The attempts that may start per period, such as "100/1m".
- * @property {boolean} [fair] Labels take turns.
+ * @property {number | undefined} [concurrency] The maximum number of running jobs.
+ * @property {number | undefined} [perLabel] The same for each label. It implies fair.
+ * @property {string | undefined} [rate] The attempts that may start per period, such as "100/1m".
+ * @property {boolean | undefined} [fair] Labels take turns.
  */
 
 /**
@@ -292,13 +293,13 @@
 
 /**
  * @typedef {object} WorkOptions
- * @property {number} [concurrency] The maximum number of running handlers; 1 by default.
- * @property {Duration} [shutdownTimeout] How long running handlers may continue after a stop; 25 by default.
- * @property {Duration} [lease] If the process dies, other workers get its jobs within this time; 30 by default.
- * @property {string} [name] The worker's name; by default the host name and the process ID.
- * @property {AbortSignal} [signal] Stops the worker, as SIGTERM does.
- * @property {boolean} [signals] Whether the worker handles SIGTERM and SIGINT; true by default.
- * @property {(error: unknown, job: Attempt) => unknown} [onError] Called once for each attempt that fails or times out.
+ * @property {number | undefined} [concurrency] The maximum number of running handlers; 1 by default.
+ * @property {Duration | undefined} [shutdownTimeout] How long running handlers may continue after a stop; 25 by default.
+ * @property {Duration | undefined} [lease] If the process dies, other workers get its jobs within this time; 30 by default.
+ * @property {string | undefined} [name] The worker's name; by default the host name and the process ID.
+ * @property {AbortSignal | undefined} [signal] Stops the worker, as SIGTERM does.
+ * @property {boolean | undefined} [signals] Whether the worker handles SIGTERM and SIGINT; true by default.
+ * @property {((error: unknown, job: Attempt) => unknown) | undefined} [onError] Called once for each attempt that fails or times out.
  *   The failure is final if error is a Permanent or job.retriesLeft is 0.
  */
 

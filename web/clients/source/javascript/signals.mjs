@@ -2,7 +2,10 @@
 
 import process from "node:process";
 
-/** Serves any number of subscribers with one listener, since Node.js warns of an event that has more than ten. */
+/**
+ * Serves any number of subscribers with one listener. Node.js warns of a process signal that has more than ten,
+ * and searches all the listeners of an AbortSignal to add one.
+ */
 class SharedListener {
   /** @type {Set<() => void>} */
   #subscribers = new Set();

@@ -174,11 +174,10 @@ export class TextSender {
  * @param {(done: (value?: unknown) => void) => void} register
  */
 async function waitForCall(seconds, register) {
-  let timeout;
-  await new Promise((resolve) => {
-    timeout = setTimeout(resolve, seconds * 1000);
-    register(resolve);
-  });
+  const { promise, resolve } = Promise.withResolvers();
+  const timeout = setTimeout(resolve, seconds * 1000);
+  register(resolve);
+  await promise;
   clearTimeout(timeout);
 }
 

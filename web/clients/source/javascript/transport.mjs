@@ -108,7 +108,7 @@ class Availability {
 
   /** @param {string[]} urls */
   static of(urls) {
-    const key = [...urls].sort().join();
+    const key = urls.toSorted().join();
     const availability = Availability.#byURLs.get(key) ?? new Availability();
     Availability.#byURLs.set(key, availability);
     return availability;

@@ -1,14 +1,11 @@
 // Encodes data and results, and parses a handler's input.
 
 import { Blob, Buffer } from "node:buffer";
-import { randomUUID } from "node:crypto";
 import { inspect, types } from "node:util";
 
-const MAX_PLAIN_DEPTH = 32; // ends the walk of a cycle
+import { isError } from "./errors.mjs";
 
-/** Begins a string that stands for a number's text, which JSON of Node.js 18 and 20 can neither write nor read. */
-const NUMBER_MARK = `${randomUUID()}:`;
-const MARKED_NUMBER = new RegExp(`"${NUMBER_MARK}([^"]+)"`, "g");
+const MAX_PLAIN_DEPTH = 32; // ends the walk of a cycle
 
 /**
  * Returns an input or output as bytes, with its media type.
@@ -68,19 +65,18 @@ export function resultToJSON(result) {
 function stringifyValue(root, convert, findLoss, onLoss) {
   if (isPlainJSON(root, MAX_PLAIN_DEPTH)) return JSON.stringify(root); // a replacer is several times slower
 
-  const json = JSON.stringify(root, function (key, member) {
+  return JSON.stringify(root, function (key, member) {
     if (member === null) return types.isDate(this[key]) ? onLoss("Invalid Date", key) : null;
 
     const value = typeof member === "object" ? convert(member) : member;
     const name = findLoss(value);
     if (name !== undefined) return onLoss(name, key);
 
-    if (typeof value === "bigint") return NUMBER_MARK + value;
+    if (typeof value === "bigint") return JSON.rawJSON(String(value));
     // As digits, this number would be read as a BigInt.
-    if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) return NUMBER_MARK + value.toExponential();
+    if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) return JSON.rawJSON(value.toExponential());
     return value;
   });
-  return json?.replace(MARKED_NUMBER, "$1");
 }
 
 /**
@@ -115,9 +111,7 @@ function convertObject(object) {
   if (types.isSet(object) || types.isTypedArray(object)) return [...object];
   if (types.isMap(object) && [...object.keys()].every((key) => typeof key === "string")) return Object.fromEntries(object);
 
-  // A DOMException is no native error, and the error of another realm is no instance of ours.
-  const isError = object instanceof Error || types.isNativeError(object);
-  return isError ? Object.assign({ name: object.name, message: object.message }, object) : object;
+  return isError(object) ? Object.assign({ name: object.name, message: object.message }, object) : object;
 }
 
 /**
@@ -172,18 +166,11 @@ function nameIfLost(value) {
  * @returns {any}
  */
 export function parseValue(text) {
-  const value = JSON.parse(text); // it also checks the syntax, on which the rest relies
+  const value = JSON.parse(text); // a reviver is several times slower
   if (isPlainJSON(value, MAX_PLAIN_DEPTH) || !/(?<![\w."])\d{16}/.test(text)) return value;
 
-  let isInString = false;
-  const marked = text.replace(/\\.|"|-?\d[\d.eE+-]{15,}/g, (token) => {
-    if (token === '"') isInString = !isInString;
-    const isLarge = !isInString && /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token));
-    return isLarge ? `"${NUMBER_MARK}${token}"` : token;
-  });
-
-  return JSON.parse(marked, (_, member) => {
-    const isMarked = typeof member === "string" && member.startsWith(NUMBER_MARK);
-    return isMarked ? BigInt(member.slice(NUMBER_MARK.length)) : member;
+  return JSON.parse(text, (_, member, { source = "" }) => {
+    const isLarge = typeof member === "number" && !Number.isSafeInteger(member) && /^-?\d+$/.test(source);
+    return isLarge ? BigInt(source) : member;
   });
 }

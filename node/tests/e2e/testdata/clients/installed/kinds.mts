@@ -53,6 +53,7 @@ export async function typed(queue: Client<Kinds>) {
 export async function faked() {
   const fake = new FakeClient<Kinds>({ mail: (job) => job.json().to });
   await typed(fake);
+  await fake.output(await fake.submit("sweep"));
   // @ts-expect-error the data of another kind
   await fake.submit("mail", { cents: 5 });
   // @ts-expect-error a member of another kind's data
@@ -124,6 +125,13 @@ export async function results(queue: Client, ids: string[]) {
   // @ts-expect-error unknown filter
   await queue.reschedule({ state: "snoozed", dealy: 5 });
   return changed;
+}
+
+export async function unset(text: string | undefined, count: number | undefined) {
+  const queue = new Client({ token: text });
+  await queue.submit("any", 1, { key: text, retries: count });
+  await queue.work("any", () => {}, { concurrency: count });
+  await queue.cancel({ kind: "any", label: text });
 }
 
 export async function monitored(requestID: string | undefined) {
