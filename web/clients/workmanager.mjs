@@ -5586,3 +5586,6 @@ function lowerASCII(text) {
  * @type {string}
  */
 export const VERSION = "0.19.0";
+
+// Without this check, an older Node.js would fail only at the first error of a handler.
+if (typeof Error.isError !== "function") throw new Error(`workmanager needs Node.js 26 or later, and this is ${process.version}`);
