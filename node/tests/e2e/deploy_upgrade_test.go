@@ -53,7 +53,13 @@ func buildCommit(t *testing.T, commit string) string {
 	if _, err := os.Stat(source); err != nil {
 		extractCommit(t, jobstest.Path(), commit, source)
 	}
-	lock, err := os.Open(source)
+	program := filepath.Join(source, "workmanager")
+	if _, err := os.Stat(program); err == nil {
+		return program
+	}
+
+	// One commit is built at a time, since concurrent builds would each compile the modules that they share.
+	lock, err := os.Open(filepath.Dir(source))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,10 +67,10 @@ func buildCommit(t *testing.T, commit string) string {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
-	program := filepath.Join(source, "workmanager")
 	if _, err := os.Stat(program); err == nil {
 		return program
 	}
+
 	partial := program + ".tmp"
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-w", "-o", partial, ".") // DWARF doubles the time to link
 	build.Dir = source
