@@ -81,6 +81,10 @@ func TestRun_resumesArchivedRunsOfEachRelease(t *testing.T) {
 					continue
 				}
 				got, stderr, err := runInFixedRoot(t, root, harness.Binary, run.args)
+				// Since 0.18.0 a journal has the time of the run's end, so its archive ages. Any other refusal is a fault.
+				if strings.Contains(stderr, "this run ended with failures at") {
+					got, stderr, err = runInFixedRoot(t, root, harness.Binary, "--resume "+run.args)
+				}
 				if err != nil || strings.Contains(stderr, "warning") {
 					t.Fatalf("%s: %v\n%s", run.name, err, stderr)
 				}
