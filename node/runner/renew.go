@@ -60,6 +60,13 @@ func (r renewer) retainDoubted(j *Job) {
 	}
 }
 
+// retainExcluded retains the record that keeps a result out of --with. Its job may keep failing, and so never record it again.
+func (r renewer) retainExcluded(name string, writer *journal.Attempt) {
+	if time.Since(writer.Time) > journal.RenewalAge {
+		r.retain(writer, []string{name})
+	}
+}
+
 // retain retains the last attempt of a job, and the writers and acceptances of the named results.
 func (r renewer) retain(job *journal.Attempt, names []string) {
 	results := r.tracker.results

@@ -106,5 +106,15 @@ func (l withLister) hasWritten(name string) bool {
 		isReplaceable := b.cfg.Update || isStdout(a, name)
 		return isReplaceable && a.Author.Declared == b.author.Declared
 	}
-	return isOwn(b.results.LastOfFile(name)) || isOwn(b.findWriter(name, journal.Stat(name)))
+
+	writer := b.results.LastOfFile(name)
+	if !isOwn(writer) {
+		writer = b.findWriter(name, journal.Stat(name))
+	}
+	if !isOwn(writer) {
+		return false
+	}
+
+	renewer{b}.retainExcluded(name, writer)
+	return true
 }

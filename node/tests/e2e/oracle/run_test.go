@@ -123,6 +123,11 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 			jobs:   3,
 		},
 		"a nightly run over files keeps failing": {events: []oracleEvent{failure, later(failure, 1), later(run, 1)}, jobs: 2},
+		"the old result of a failing job does not become a file of --with": {
+			traits: map[string]string{"list": "lines", "out": "stdout", "second": "dot"},
+			events: []oracleEvent{run, {kind: "delete input"}, later(run, 14), later(run, 14), later(run, 14)},
+			jobs:   2,
+		},
 		"two jobs write one result": {
 			traits: map[string]string{"result": "common", "return": "yes"},
 			events: []oracleEvent{run},
