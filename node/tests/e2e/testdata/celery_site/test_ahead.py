@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import time
 import unittest
 import uuid
 from collections import Counter
@@ -256,6 +257,7 @@ class Kills(Case):
         for number in range(int(os.environ["SITE_KILLS"])):
             with self.worker(f"killed{number}") as process:
                 self.check_drain(task_ids)
+                time.sleep(leases._PAUSE)  # the second attempts of that drain have paused leasing ahead
                 with self.blocked_slots():
                     task_ids = self.send(60 + number)
                     task_ids.append(short.apply_async([True], queue=self.queue).id)

@@ -70,7 +70,7 @@ test("each declared option that takes a number is a count, or a duration that is
   const parameters = `${await read("client")}${await read("fake")}`.match(/@param .*\[options.*/g);
   const declarations = [...types, ...parameters].join("\n");
 
-  const tagged = /\{[^{}]*(?<type>number|Duration)\} \[(?:options\.)?(?<name>\w+)\]/g;
+  const tagged = /\{[^{}]*(?<type>number|Duration)(?: \| undefined)?\} \[(?:options\.)?(?<name>\w+)\]/g;
   const inline = /(?<name>\w+)\?: (?<type>number|Duration)/g;
   const options = [...declarations.matchAll(tagged), ...declarations.matchAll(inline)].map((match) => match.groups);
   const namesOf = (type) => new Set(options.filter((option) => option.type === type).map((option) => option.name));
