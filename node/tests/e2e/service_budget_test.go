@@ -203,9 +203,14 @@ func (n *loadNode) metric(name string) float64 {
 // loadBodies sends a route's largest bodies, and those with the most items.
 func (n *loadNode) loadBodies(t *testing.T, method, path string, requestBody *specNode) {
 	mediaType := slices.Min(slices.Collect(maps.Keys(requestBody.Content)))
-	if requestBody.Content["application/json"] != nil || path == "/enqueue" { // which also parses JSON
+	if requestBody.Content["application/json"] != nil {
 		mediaType = "application/json"
 	}
+	properties := n.spec.resolve(requestBody.Content[mediaType].Schema).Properties
+	if path == "/enqueue" { // it also parses JSON, but declares only bytes
+		mediaType = "application/json"
+	}
+
 	size := maxLoadBody
 	_, text := n.sendAlone(t, n.head(t, method, path, "", mediaType, 1<<40), []byte("[\n"))
 	if m := regexp.MustCompile(`over the limit of (\d+)`).FindStringSubmatch(text); m != nil {
@@ -215,7 +220,6 @@ func (n *loadNode) loadBodies(t *testing.T, method, path string, requestBody *sp
 	fill := func(prefix, item, suffix string) []byte {
 		return []byte(prefix + strings.Repeat(item, (size-len(prefix)-len(suffix))/len(item)) + suffix)
 	}
-	properties := n.spec.resolve(requestBody.Content[mediaType].Schema).Properties
 	largest := "data"
 	bodies := map[string][]byte{}
 	for _, name := range slices.Sorted(maps.Keys(properties)) {
