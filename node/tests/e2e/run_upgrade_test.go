@@ -160,6 +160,7 @@ func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 			stdout: "a b c", starts: "a,a,b,b,c,c"},
 		"unquoted lines": {only: withUnquotedLines, script: `
 			for flags in '' '--key k'; do
+				export XDG_STATE_HOME="$(mktemp -d "$PWD/state.XXXXXX")" # 0.3.0 cannot open its database after $NEW
 				rm -f free; printf 'a x\nc\n' >lines
 				fails $OLD run --lines lines $flags --retries 0 -- sh -c './job {}'
 				touch free
