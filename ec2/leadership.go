@@ -134,7 +134,7 @@ func (s *Scheduler) recordLeaderDecision(now time.Time) {
 	s.peer.recordedAt = d.At
 	why := fmt.Sprintf("%s (decided by node %s)", d.Why, s.peer.leaderName)
 	s.mu.Unlock()
-	s.recordDecision(Entry{Decision: Decision{At: now, Want: d.Want, Have: d.Have, Held: d.Held, Why: why}, Times: 1, Last: now})
+	s.recordDecision(Entry{At: now, Want: d.Want, Have: d.Have, Held: d.Held, Why: why, Times: 1, Last: now})
 }
 
 // recordNotLeading logs why this node does not act, unless it has the leader's decision to show.

@@ -84,8 +84,7 @@ func (c *Cloud) findImage(ctx context.Context, want *Place, arch string) error {
 
 	out, err := c.client.DescribeImages(ctx, in)
 	var code string
-	var apiErr apiError
-	if errors.As(err, &apiErr) {
+	if apiErr, ok := errors.AsType[apiError](err); ok {
 		code = apiErr.ErrorCode()
 	}
 	switch {

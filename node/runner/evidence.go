@@ -175,7 +175,7 @@ func (b *resultTracker) findOutdated(j *Job) map[string]bool {
 
 	outdated := map[string]bool{}
 	for _, f := range listUntouchedResults(j) {
-		r := rules.ResultFacts{File: journal.File{Name: b.dir.resultName(f.Name), Stamp: f.Stamp}}
+		r := rules.ResultFacts{Name: b.dir.resultName(f.Name), Stamp: f.Stamp}
 		r.Writer = b.results.LastOfFile(r.Name)
 		if slices.Contains(j.attempts.outdated, r.Name) {
 			outdated[f.Name] = true

@@ -152,7 +152,7 @@ func (c *updateChecker) mayBeShared(j *JobSpec, u *rules.UpdateFacts, name strin
 }
 
 func (c *updateChecker) readResult(j *JobSpec, f journal.File, u *rules.UpdateFacts) rules.ResultFacts {
-	r := rules.ResultFacts{File: journal.File{Name: c.tracker.dir.resultName(f.Name), Stamp: f.Stamp}}
+	r := rules.ResultFacts{Name: c.tracker.dir.resultName(f.Name), Stamp: f.Stamp}
 	mayBeShared := c.mayBeShared(j, u, r.Name)
 	isOfLast := u.IsOfLastSuccess(r.Name, r.Stamp) || u.Last.IsCutShort(r.Name, r.Stamp)
 	if mayBeShared && isOfLast {

@@ -84,7 +84,7 @@ func (l language) checkBody(m *module, names scope) error {
 		if match == nil {
 			continue
 		}
-		for _, name := range strings.Split(match[1], ", ") {
+		for name := range strings.SplitSeq(match[1], ", ") {
 			if slices.ContainsFunc(m.imports, func(i imported) bool { return i.local == name }) {
 				return fmt.Errorf("%s: cannot rebind the imported name %s", position, name)
 			}

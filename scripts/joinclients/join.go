@@ -77,7 +77,7 @@ func (l language) join(fsys fs.FS) (string, error) {
 		}
 
 		out.WriteString(l.separator)
-		for _, line := range strings.Split(banner, "\n") {
+		for line := range strings.SplitSeq(banner, "\n") {
 			fmt.Fprintln(&out, strings.TrimSpace(l.comment+" "+line))
 		}
 		fmt.Fprintf(&out, "\n%s\n", strings.TrimSpace(body))
@@ -177,7 +177,7 @@ var importedName = regexp.MustCompile(`^(\w+)(?: as (\w+))?$`)
 // parseNames returns a copy of base for each name in a list such as "a, b as c".
 func parseNames(base imported, list string) ([]imported, error) {
 	var names []imported
-	for _, item := range strings.Split(list, ",") {
+	for item := range strings.SplitSeq(list, ",") {
 		item = strings.TrimSpace(item)
 		if item == "" {
 			continue

@@ -309,11 +309,11 @@ func redactPath(path string) string {
 			return secret + "…"
 		}
 	}
-	if i := strings.Index(path, "wm_"); i >= 0 {
-		return path[:i] + "wm_…"
+	if before, _, ok := strings.Cut(path, "wm_"); ok {
+		return before + "wm_…"
 	}
-	if i := strings.Index(path, "wmc_"); i >= 0 {
-		return path[:i] + "wmc_…"
+	if before, _, ok := strings.Cut(path, "wmc_"); ok {
+		return before + "wmc_…"
 	}
 	return path
 }

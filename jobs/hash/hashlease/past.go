@@ -129,7 +129,7 @@ func (t *Table) Work(id jobs.ID) jobs.Lease {
 	if e == nil {
 		return jobs.Lease{}
 	}
-	return jobs.Lease{LeaseRef: jobs.LeaseRef{ID: id}, V1: e.v1, Iterations: e.iterations, Start: e.start, Keep: e.keep}
+	return jobs.Lease{ID: id, V1: e.v1, Iterations: e.iterations, Start: e.start, Keep: e.keep}
 }
 
 // WorkerJoined adds a live worker. A job that failed at a worker
@@ -169,9 +169,9 @@ func (t *Table) Trail(ref jobs.LeaseRef, worker string) ([]Claim, jobs.Progress)
 	if t.held(ref) != nil {
 		return trail, knownStart(e.start, e.adopted)
 	}
-	for i := len(trail) - 1; i >= 0; i-- {
-		if trail[i].Worker == worker {
-			return trail[:i], knownStart(trail[i].Start, trail[i].Adopted)
+	for i, t := range slices.Backward(trail) {
+		if t.Worker == worker {
+			return trail[:i], knownStart(t.Start, t.Adopted)
 		}
 	}
 	if len(trail) == 0 && e.start.Done == 1 {

@@ -107,7 +107,7 @@ func Create(ctx context.Context, dir, out string, now time.Time) (Info, error) {
 // write copies the database in dir to the empty file part, and then writes the whole backup to the writer to. It
 // returns the backup's description and the data that could not be included.
 func write(ctx context.Context, dir string, part *os.File, to *hashingWriter, now time.Time) (Info, []LostBlob, error) {
-	desc := description{Info: Info{MadeAt: now.UTC().Truncate(time.Second)}}
+	desc := description{MadeAt: now.UTC().Truncate(time.Second)}
 	files, err := copyDatabase(ctx, dir, part.Name())
 	if err != nil {
 		return Info{}, nil, err

@@ -86,7 +86,7 @@ const maxFailedStdout = 1 << 20
 
 // NewFailure returns the Failure of a program that has ended with r. err may be nil.
 func NewFailure(reason string, r *Result, err error) *Failure {
-	f := &Failure{Failed: joberr.Failed{Reason: reason}, Cause: CauseOf(reason), Err: err}
+	f := &Failure{Reason: reason, Cause: CauseOf(reason), Err: err}
 	if r.Output != nil {
 		f.StdoutSize = r.Output.Size()
 		f.Stdout, _ = io.ReadAll(io.NewSectionReader(r.Output, max(0, f.StdoutSize-maxFailedStdout), maxFailedStdout)) // a partial read only shortens the excerpt

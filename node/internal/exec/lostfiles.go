@@ -39,11 +39,11 @@ func AppendLostFiles(stderr []byte, names []string) []byte {
 // CutLostFiles splits the stored stderr of a job into the program's own stderr and the names of the
 // files the job created, changed or removed on the worker.
 func CutLostFiles(stored []byte) (stderr []byte, names []string) {
-	i := bytes.LastIndex(stored, []byte(lostFilesPrefix))
-	if i < 0 || json.Unmarshal(stored[i+len(lostFilesPrefix):], &names) != nil {
+	stderr, list, ok := bytes.CutLast(stored, []byte(lostFilesPrefix))
+	if !ok || json.Unmarshal(list, &names) != nil {
 		return stored, nil
 	}
-	return stored[:i], names
+	return stderr, names
 }
 
 // warningPrefix starts the line with which a worker appends Result.Warning to a job's stderr.

@@ -66,7 +66,7 @@ type returnedFile struct {
 func (r *receiver) Save(f link.Returned, content io.Reader) error {
 	name := f.Name
 	if f.Info.IsDir() {
-		r.emptyDirs = append(r.emptyDirs, &returnedFile{File: journal.File{Name: name}, isDir: true, pattern: f.Pattern})
+		r.emptyDirs = append(r.emptyDirs, &returnedFile{Name: name, isDir: true, pattern: f.Pattern})
 		return nil
 	}
 
@@ -103,7 +103,7 @@ func (r *receiver) Save(f link.Returned, content io.Reader) error {
 		return joberr.Final(fmt.Errorf("return %s: %w", name, err))
 	}
 
-	r.files = append(r.files, &returnedFile{File: journal.File{Name: name}, pattern: f.Pattern, staged: staged, modified: f.Info.ModTime()})
+	r.files = append(r.files, &returnedFile{Name: name, pattern: f.Pattern, staged: staged, modified: f.Info.ModTime()})
 	if r.job != nil {
 		r.job.Arrivals.Names = append(r.job.Arrivals.Names, name)
 	}

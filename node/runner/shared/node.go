@@ -66,7 +66,7 @@ func (n *Node) Discard(ctx context.Context, tag string) {
 // HasRun reports whether the node has a job with the given tag.
 func (n *Node) HasRun(ctx context.Context, tag string) (hasJobs bool) {
 	err := n.retryRefused(ctx, func() error {
-		page, _, err := n.client.Find(ctx, client.Search{JobFilter: api.JobFilter{Run: tag}, Limit: 1})
+		page, _, err := n.client.Find(ctx, client.Search{Run: tag, Limit: 1})
 		hasJobs = len(page.Jobs) > 0
 		return err
 	})

@@ -131,7 +131,7 @@ func (q *nodeQueue) Submit(ctx context.Context, t client.Task, withLease bool) (
 
 	if t.Input == nil && len(t.Files) == 0 {
 		o, err := q.submits.Do(t)
-		v := jobs.View{Job: jobs.Job{ID: o.ID}}
+		v := jobs.View{ID: o.ID}
 		if o.State == jobs.StateCompleted {
 			v.Rank = jobs.Completed
 		}
@@ -151,7 +151,7 @@ func (q *nodeQueue) Offer(ctx context.Context, t client.Task) (Status, error) {
 	if err == nil && o.Existed {
 		return q.Result(ctx, o.ID)
 	}
-	return Status{View: jobs.View{Job: jobs.Job{ID: o.ID}}}, err
+	return Status{ID: o.ID}, err
 }
 
 func (q *nodeQueue) Ended(ctx context.Context, query api.EndedQuery) (client.EndedPage, error) {

@@ -177,8 +177,8 @@ func (b *Browser) Runs(ctx context.Context, f jobs.Filter, limit int) (api.RunLi
 		}
 
 		r := api.Run{Run: g.Key, Name: g.Key, Owner: g.Owner, Kinds: g.Kinds, Totals: api.Totals(g.Totals), OutputBytes: g.Bytes, StartedAt: g.BeganAt}
-		if at := strings.LastIndexByte(g.Key, '~'); at > 0 {
-			r.Name = g.Key[:at]
+		if name, _, ok := strings.CutLast(g.Key, "~"); ok && name != "" {
+			r.Name = name
 		}
 		if r.Template, err = b.template(ctx, g.Owner, g.Key); err != nil {
 			return l, err

@@ -121,7 +121,7 @@ func (s *textStore) open(p *textPart) *liveText {
 		return nil
 	}
 
-	t := &liveText{liveAttempt: liveAttempt{Key: p.Key}, id: p.ID, owner: p.Owner}
+	t := &liveText{Key: p.Key, id: p.ID, owner: p.Owner}
 	t.element = s.owners[p.Owner].texts.PushBack(t)
 	t.expiry = time.AfterFunc(textTTL, func() {
 		s.mu.Lock()

@@ -53,7 +53,7 @@ func CheckHealth(statuses []api.Status, check HealthCheck) Health {
 	var problems []*status.Problem
 	isPeerUp := first.Peer.Heard || first.Peer.Session == "sync" || first.Peer.Session == "catchup"
 	if check.MinNodes > 1 && !isPeerUp {
-		problems = append(problems, &status.Problem{Rule: status.Rule{Severity: status.Critical}, Brief: fmt.Sprintf("only 1 of %d nodes is up", check.MinNodes)})
+		problems = append(problems, &status.Problem{Severity: status.Critical, Brief: fmt.Sprintf("only 1 of %d nodes is up", check.MinNodes)})
 	}
 	for _, s := range statuses {
 		for _, p := range status.Problems(&s, check.Thresholds) {

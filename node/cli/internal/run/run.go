@@ -368,7 +368,7 @@ func readTable(c *cli.Context, ui *term.Terminal, paths []string, cfg *runner.Co
 		paths = []string{input.Stdin}
 	}
 
-	table := &input.Table{List: input.List{Paths: paths, Stdin: ui.Stdin, NUL: c.Bool("null") && !c.Bool("csv")}}
+	table := &input.Table{Paths: paths, Stdin: ui.Stdin, NUL: c.Bool("null") && !c.Bool("csv")}
 	separator := strings.ReplaceAll(c.String("colsep"), `\t`, "\t")
 	isCharacter := utf8.RuneCountInString(separator) == 1
 	switch {

@@ -51,7 +51,7 @@ func hashSubmitter(c *cli.Context, o client.EnqueueOptions) (submitFunc, error) 
 		o := o
 		o.Key = key
 		id, d, err := cl.Enqueue(ctx, in.data, iterations, o)
-		return jobs.View{Job: jobs.Job{ID: id}, Durability: d}, err
+		return jobs.View{ID: id, Durability: d}, err
 	}, nil
 }
 

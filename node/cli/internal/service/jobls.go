@@ -236,10 +236,8 @@ func formatCell(s string) string { return cmp.Or(display.Printable(s), "-") }
 
 // trimRunSuffix strips the unique "~" suffix from a run's name.
 func trimRunSuffix(run string) string {
-	if at := strings.LastIndexByte(run, '~'); at > 0 {
-		return run[:at]
-	}
-	return run
+	name, _, _ := strings.CutLast(run, "~")
+	return cmp.Or(name, run)
 }
 
 // formatLocalTime formats a local time with layout, preceded by the date unless that is today.

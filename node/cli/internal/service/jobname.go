@@ -14,7 +14,6 @@ import (
 	"workmanager/jobs/lib/textfile"
 	"workmanager/node/cli/internal/term"
 	"workmanager/node/internal/display"
-	"workmanager/web/api"
 	"workmanager/web/client"
 )
 
@@ -125,7 +124,7 @@ func findJobByShortID(c *cli.Context, cl *client.Client, digits string, rule arg
 // An unknown name may be a mistyped ID, so it is a usage error.
 func findJobByName(c *cli.Context, cl *client.Client, name string) (jobs.ID, int64, error) {
 	name = display.ClipName(name)
-	l, totals, err := cl.Find(c.Context, client.Search{JobFilter: api.JobFilter{Name: name}, Newest: true})
+	l, totals, err := cl.Find(c.Context, client.Search{Name: name, Newest: true})
 	_, parseErr := jobs.ParseID(name)
 	switch {
 	case err != nil && c.Context.Err() == nil && shortIDPattern.MatchString(name):

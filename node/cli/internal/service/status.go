@@ -117,7 +117,7 @@ func fetchStatusDetails(ctx context.Context, a nodeAnswers, f string) statusDeta
 	if f != term.FormatTable || s.AllKinds.Delayed == 0 { // a retrying job counts as delayed
 		return details
 	}
-	search := client.Search{JobFilter: api.JobFilter{State: string(jobs.WaitRetrying)}, Limit: 1}
+	search := client.Search{State: string(jobs.WaitRetrying), Limit: 1}
 	if page, _, err := cl.Find(ctx, search); err == nil { // the status is useful without this count
 		details.retrying = api.Matched{Jobs: page.Matched.Jobs, AtLeast: page.Matched.AtLeast}
 	}

@@ -8,8 +8,6 @@ import (
 	"io"
 	"sync"
 	"time"
-
-	"workmanager/node/internal/exec"
 )
 
 // This file runs commands such as srun on a cluster's login node, and relays their streams.
@@ -34,7 +32,7 @@ func handleSpawn(ctx context.Context, body io.Reader, out *responseWriter) error
 	_, _ = io.Copy(out.stream(frameStdout), p) // ends when the command exits or is stopped
 	p.waitFor(time.Second)                     // let it exit by itself: a signal from stop would replace its exit code
 	p.stop(false)
-	out.end(outcome{Exit: exec.Exit{Code: p.exitCode()}})
+	out.end(outcome{Code: p.exitCode()})
 	return nil
 }
 

@@ -18,8 +18,8 @@ func kernelIDs() (boot, pidNamespace string) {
 // processState returns the state letter of proc_pid_stat(5), or 0 if unknown.
 func processState(pid int) byte {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if i := bytes.LastIndexByte(stat, ')'); i >= 0 && i+2 < len(stat) {
-		return stat[i+2]
+	if _, fields, _ := bytes.CutLast(stat, []byte(") ")); len(fields) > 0 {
+		return fields[0]
 	}
 	return 0
 }
