@@ -23,6 +23,17 @@ func TestRestarts(t *testing.T) {
 }
 
 var restartScenarios = []scenario{
+	{name: "a shutdown does not wait for a connection without a request", run: func(p *virtualPair) {
+		conn, err := p.x.connect(p.ctx, nil)
+		p.must(err)
+		defer conn.Close()
+		p.settle()
+
+		took := p.x.shutDown()
+		p.require(took < time.Second, "the shutdown took %v", took)
+		p.x.start()
+	}},
+
 	{name: "a shutdown waits for its open pull", run: func(p *virtualPair) {
 		p.x.stopDuringPullAt(p.x)
 	}, mutants: []string{mutant.RuleFinishBeforeStop}},
