@@ -44,7 +44,7 @@ const (
 // Version is a worker's report on a version of a handler program.
 type Version struct {
 	// ID identifies the registration, which is one version of a program as added to the nodes.
-	// The number in Kind is not enough, because that of a removed version may be reused.
+	// The number in Kind is not enough, because a new version may reuse the number of a removed one.
 	ID string
 	// Kind has the form NAME@VERSION.
 	Kind  string

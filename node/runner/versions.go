@@ -71,7 +71,7 @@ type commandVersion struct {
 
 const (
 	// saltEntry is the key in the fingerprints of the salt for the variables' hashes. Those stored up to 0.3.0 lack it,
-	// and the variables too. Those of 0.4.0 have oldSalt, and lack the command's files.
+	// and the variables too. The hashes of 0.4.0 have oldSalt, and lack the command's files.
 	saltEntry = "$"
 	oldSalt   = "$"
 	// functionsEntry marks the fingerprints stored since 0.6.0, which compares exported functions and quotes empty cells.
