@@ -247,6 +247,24 @@ func TestClients_cancelAndStop(t *testing.T) {
 	})
 }
 
+func TestClients_stoppingWorkerCountsOneJobInTheSingular(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
+	for extension := range interpreters {
+		library := harness.ReadText(t, jobstest.Path("web/clients/workmanager"+extension))
+		d := newDriver(t, "driver"+extension, library).with("WORKMANAGER_NODE=" + n.URL(""))
+		worker := d.start("work", "x", "600")
+		id, finish := d.submitAwaiting("")
+		worker.AwaitText("started " + id)
+
+		worker.Signal(syscall.SIGTERM)
+		worker.AwaitText("stopping: waiting up to 600 s for 1 running job\n")
+		finish()
+		worker.MustSucceed()
+	}
+}
+
 func TestClients_credentials(t *testing.T) {
 	tier.Long(t)
 	forEachLanguage(t, func(t *testing.T, d driver) {

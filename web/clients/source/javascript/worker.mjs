@@ -225,7 +225,8 @@ export class Worker {
   async #shutDown(timeout) {
     this.#dispatch();
     if (this.#running.size > 0) {
-      this.#transport.warn(`stopping: waiting up to ${timeout} s for ${this.#running.size} running jobs`);
+      const noun = this.#running.size === 1 ? "job" : "jobs";
+      this.#transport.warn(`stopping: waiting up to ${timeout} s for ${this.#running.size} running ${noun}`);
     }
     await this.#supervise(() => this.#running.size === 0 || this.#signals > 1, timeout);
     const unfinished = [...this.#running.values()];
