@@ -78,9 +78,11 @@ func (v value) text(dst *string, check func(in, text string) error) error {
 func (v value) integer(dst *int, min, max int) error {
 	if !v.isInQuery() {
 		err := decodeValue(v, dst)
-		isOutOfRange := *dst < min || *dst > max
+		n := *dst
+		isOutOfRange := n < min || n > max
 		if err == nil && !v.isNull() && isOutOfRange {
-			return v.invalid("value_error.number", "%d is not from %d to %d", *dst, min, max)
+			*dst = 0 // so that no later check reports the value again
+			return v.invalid("value_error.number", "%d is not from %d to %d", n, min, max)
 		}
 		return err
 	}

@@ -36,6 +36,19 @@ func TestLimit_putOfOnlyADefaultIsRefusedWithTheBodyToSend(t *testing.T) {
 	})
 }
 
+func TestLimit_invalidFieldIsReportedOnce(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *client.Client) {
+		for _, field := range []string{"concurrency", "rate", "per_label", "default_retries", "default_max_backoff", "default_timeout"} {
+			for _, value := range []string{"-1", "99999999999", "1e30", `"many"`} {
+				status, refusal := send(t, c, "PUT", limitPath, `{"`+field+`":`+value+"}")
+				if status != http.StatusUnprocessableEntity || strings.Count(refusal, `"loc"`) != 1 {
+					t.Errorf("%s of %s: got %d %s, want one problem", field, value, status, refusal)
+				}
+			}
+		}
+	})
+}
+
 func TestLimit_putOfASavedGetRestoresIt(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *client.Client) {
 		for _, body := range []string{`{}`, `{"concurrency":4}`, `{"rate":"5/1s","default_retries":0}`, `{"concurrency":0,"default_retries":7}`} {
