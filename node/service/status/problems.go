@@ -229,7 +229,7 @@ func (l *problemList) checkPeer(s *api.Status, maxLag time.Duration) {
 		}
 	}
 	if peer.Stale != "" && hasNeverConnected(peer) { // Apart gives one reason then, which the dashboard omits
-		l.add("behind", syncAdvice(s), "%s", peer.Stale).Rule = Rule{OnDashboard: true}
+		l.add("behind", syncAdvice(s), "%s", peer.Stale).Rule = Rule{InStatus: true, OnDashboard: true}
 	}
 
 	const advice = "'workmanager status' shows both nodes"

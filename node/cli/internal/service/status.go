@@ -394,16 +394,12 @@ func describeSession(session string) string {
 
 // formatForecast returns the node's forecast, as on the dashboard, with the end time in the local zone.
 func formatForecast(s api.Status, now time.Time) string {
-	prefix := ""
-	if s.Peer.Stale != "" {
-		prefix = fmt.Sprintf("This node leases no jobs until it has caught up with %s. ", status.PeerName(&s.Peer))
-	}
 	f := s.Forecast
 	at := ""
 	if f.State == api.ForecastDraining && f.DoneAt != nil && f.LeftSeconds >= 60 {
 		at = " (" + formatEndTime(now, f.DoneAt.In(now.Location())) + ")"
 	}
-	return prefix + strings.TrimSpace(f.Text+at+". "+f.Reason)
+	return strings.TrimSpace(f.Text+at+". "+f.Reason)
 }
 
 // formatEndTime formats at as a time of day if it is within 20 hours of now, and otherwise as a date.

@@ -127,14 +127,14 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 		"behind": {func(s *api.Status) {
 			s.State, s.Peer.Stale = api.NodeBehind, "it is catching up"
 			s.Peer.Complete, s.Peer.Behind = false, 7
-		}, []string{"a behind 2 ", "until it has caught up with node b.", "It is catching up.", "up to 7 rows left"}, "a in sync"},
+		}, []string{"a behind 2 ", "It is catching up.", "up to 7 rows left"}, "a in sync"},
 		"behind and full": {func(s *api.Status) {
 			s.State, s.Peer.Stale, s.Writable = api.NodeBehind, "its disk is full", false
 			s.Peer.Behind, s.Peer.BehindSeconds = 7, 5
 		}, []string{"a read only, behind 2 ", "Its disk is full."}, "still copying"},
 		"behind an unknown peer": {func(s *api.Status) {
 			s.State, s.Peer = api.NodeBehind, api.PeerStatus{Session: "down", Stale: "it has just started"}
-		}, []string{"a behind 3 ", "until it has caught up with the peer."}, "a in sync"},
+		}, []string{"a behind 3 ", "It has just started."}, "a in sync"},
 		"cut off":                {func(s *api.Status) { s.State, s.Peer.Session = api.NodeAlone, "down" }, []string{"a alone 2 "}, "leases no jobs"},
 		"comparison failed":      {func(s *api.Status) { s.Peer.Compare.Error = "b stopped" }, []string{"failed: b stopped"}, ""},
 		"a worker at both nodes": {func(s *api.Status) { s.Workers, s.State = 2, api.NodeCurrent }, []string{"a in sync 2"}, "3 cores"},
@@ -156,6 +156,25 @@ func TestStatus_table_has_both_nodes(t *testing.T) {
 				t.Errorf("%q in %q", row.not, got)
 			}
 		})
+	}
+}
+
+func TestPrintStatus_saysOnceThatTheNodeLeasesNoJobs(t *testing.T) {
+	for name, peer := range map[string]api.PeerStatus{
+		"catching up": {Node: "b", Session: "catchup", Behind: 7},
+		"peer down":   {Node: "b", Session: "down"},
+		"never met":   {Session: "down"},
+	} {
+		peer.Stale = "node a leases no jobs until it has caught up"
+		s := pairStatus(func(s *api.Status) { s.State, s.Peer = api.NodeBehind, peer })
+
+		var out strings.Builder
+		if err := printStatus(&out, term.FormatTable, s, statusDetails{}); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Count(out.String(), "leases no jobs"); got != 1 {
+			t.Errorf("%s: said %d times, want once:\n%s", name, got, &out)
+		}
 	}
 }
 
