@@ -399,7 +399,7 @@ func formatForecast(s api.Status, now time.Time) string {
 	if f.State == api.ForecastDraining && f.DoneAt != nil && f.LeftSeconds >= 60 {
 		at = " (" + formatEndTime(now, f.DoneAt.In(now.Location())) + ")"
 	}
-	return strings.TrimSpace(f.Text+at+". "+f.Reason)
+	return strings.TrimSpace(f.Text + at + ". " + f.Reason)
 }
 
 // formatEndTime formats at as a time of day if it is within 20 hours of now, and otherwise as a date.
