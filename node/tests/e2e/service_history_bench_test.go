@@ -85,7 +85,6 @@ func (h historyBench) polls(b *testing.B) {
 		paths []string
 	}{
 		{"worker", []string{lost, crashed}},
-		{"probe-0.8.0", []string{revoked, "/v1/kinds?limit=200", control}},
 		{"probe", []string{revoked, control}},
 		{"keda", []string{"/v1/kinds?kind=celery.queue0"}},
 	} {
