@@ -203,7 +203,8 @@
 //
 // [Steps] has the rows that belong to a parent job:
 //
-//	steps.go                   reads steps and children, and continues the work on large families
+//	steps.go                   reads steps, and continues the work on large families
+//	steps_browse.go            the latest steps and the children of a job, as people see them
 //	steps_families.go          admits such rows, wakes their parents, and ends them with their parents
 //
 // [Registry] reads the settings that are stored as job rows:

@@ -39,7 +39,8 @@
 //	jobs_*.go             cancel and retry, reschedule, checkpoints and receipts
 //	results*.go           the feeds of results and of ended jobs, and POST /pullCompleted
 //	blobs_*.go            upload attached files; download a job's input, output and stderr
-//	steps.go              a job's steps, answers, waits and children
+//	steps.go              a job's steps, answers and waits
+//	children.go           its child jobs
 //	browse.go             filters; runs and kinds; bulk actions; pauses
 //	browse_slots.go       which lists are scans, and which are lookups
 //	browse_failures.go    failed and retrying jobs, by cause

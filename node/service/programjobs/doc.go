@@ -83,5 +83,6 @@
 //
 // [Steps] stores what a handler saves and waits for:
 //
-//	steps.go                       steps, answers, waits and children
+//	steps.go                       steps, answers and waits
+//	children.go                    child jobs
 package programjobs
