@@ -8,10 +8,24 @@ import { Ask, stateWord } from "./parts.js";
 
 let question = null, notice = null;
 
+/** Returns run, which now refuses a blank field. */
+const requireValue = (run) => async (typed) => {
+  if (!typed.trim()) throw new Error("Enter a value.");
+  await run(typed);
+};
+
+/** Shows the question q (see Ask), or none for null. Its text may be any node. With required, its field must not be blank. */
 export function showDialog(q) {
-  question = q;
+  question = q?.required ? { ...q, run: requireValue(q.run) } : q;
   changed();
 }
+
+// A held Enter repeats, and would confirm the dialog that it has just opened.
+document.addEventListener("keydown", (e) => {
+  if (e.key !== "Enter" || !e.repeat || !e.target.closest("dialog")) return;
+  e.preventDefault();
+  e.stopPropagation();
+}, { capture: true });
 
 /** Shows a notice until it is closed or the page changes. */
 export function notify(text, level = "good") {
