@@ -230,7 +230,7 @@ type List struct {
 	More   bool
 	Apart  string // why jobs of the peer may be missing; "" if the list is complete
 
-	Matched Matched // set by the client, for the first page of a search for retrying, snoozed, scheduled or held jobs
+	Matched Matched // set by the client, for the first page of a search for jobs with a Filter.Waiting
 }
 
 // ResultsQuery is a request for the results after a cursor, in the order in which this node stored them.

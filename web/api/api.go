@@ -186,6 +186,7 @@ type Job struct {
 	Run             string   `json:"run,omitempty"`
 	Labels          []string `json:"labels,omitempty"`
 	Retries         int      `json:"retries,omitempty"`     // retries allowed after a failure
+	MaxBackoff      string   `json:"max_backoff,omitempty"` // the longest delay before a retry, such as "1h"; "" means 1m
 	RunSeconds      float64  `json:"run_seconds,omitempty"` // duration of the current or last attempt
 	ExitCode        *int     `json:"exit_code,omitempty"`   // exit code of the last attempt
 	Signal          string   `json:"signal,omitempty"`      // the signal that ended the last attempt

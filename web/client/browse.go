@@ -34,7 +34,7 @@ type Search struct {
 }
 
 // Find returns a page of jobs. The first page includes the number of matching jobs in each
-// state, and for the states retrying, snoozed, scheduled and held sets List.Matched.
+// state, and for the states retrying, snoozed, scheduled, held and unanswered sets List.Matched.
 func (c *Client) Find(ctx context.Context, s Search) (jobs.List, jobs.Totals, error) {
 	r := filterRequest("/v1/jobs", s.JobFilter, s.After, s.Limit)
 	if r.query.Set("order", "oldest"); s.Newest {

@@ -3,7 +3,9 @@ package client
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
+	"net/url"
 	"time"
 
 	"workmanager/jobs"
@@ -101,5 +103,14 @@ func (c *Client) Cancel(ctx context.Context, id jobs.ID, purge bool, ack jobs.Ac
 // not failed, the error has the code jobs.CodeNotFailed.
 func (c *Client) Retry(ctx context.Context, id jobs.ID, ack jobs.Ack) (jobs.View, error) {
 	r := request{method: http.MethodPost, path: "/v1/jobs/" + id.String() + "/retry", query: ackQuery(ack)}
+	return c.fetchView(ctx, r)
+}
+
+// Redo is like Retry, but the job also repeats its failed steps with the given name, in which * matches any text. That
+// includes a final failure, which a later step may have compensated for; see [Leased.Step]. If no failed step matches,
+// the job stays failed, and the error has the code jobs.CodeConflict.
+func (c *Client) Redo(ctx context.Context, id jobs.ID, step string, ack jobs.Ack) (jobs.View, error) {
+	r := request{method: http.MethodPost, path: jobPath(id, "retry"), query: url.Values{"redo": {step}}}
+	maps.Copy(r.query, ackQuery(ack))
 	return c.fetchView(ctx, r)
 }

@@ -68,6 +68,7 @@ func toTask(j api.Job, value jobs.Value) *jobs.Task {
 	t := &jobs.Task{Name: j.Name, Done: j.Progress, OutputType: j.OutputType, Expired: j.OutputExpired, Worker: j.Worker, Attempt: int(j.Attempts)}
 	t.Tags.Run = j.Run
 	t.Retries = j.Retries
+	t.MaxBackoff, _ = time.ParseDuration(j.MaxBackoff) // 0 if it is absent
 	t.Delivered = j.OutputDelivered
 	if len(j.Labels) > 0 {
 		t.Tags.Label = j.Labels[0]
@@ -85,7 +86,7 @@ func toTask(j api.Job, value jobs.Value) *jobs.Task {
 		t.Parent, _ = jobs.ParseID(j.Parent)
 	}
 	if w := j.WaitsFor; w != nil {
-		t.LastWait = &jobs.WaitSummary{Attempt: t.Attempt, Answers: w.Answers, Children: w.Children}
+		t.LastWait = &jobs.WaitSummary{Attempt: t.Attempt, Answers: w.Answers, Children: w.Children, Sleep: w.Sleep, Until: w.Until}
 	}
 
 	if j.InputBytes != nil {

@@ -235,6 +235,13 @@ func (s *browseServer) bulkAction(ctx context.Context, body actionBody) (a api.A
 		return a, jobs.Invalid("body", "states", "value_error.list", "has %d items for %d IDs; give one for each of ids, and neither state nor filter", len(req.States), len(req.IDs))
 	}
 
+	if req.Redo != "" && req.Do != api.DoRetry {
+		return a, jobs.Invalid("body", "redo", "value_error.extra", "is allowed only with retry")
+	}
+	if err := checkRedo("body", req.Redo); err != nil {
+		return a, err
+	}
+
 	ids := make([]jobs.ID, len(req.IDs))
 	for i, id := range req.IDs {
 		if ids[i], err = jobs.ParseID(id); err != nil {

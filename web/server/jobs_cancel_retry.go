@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net/http"
+	"unicode/utf8"
 
 	"workmanager/jobs"
 	"workmanager/web/api"
@@ -29,6 +30,30 @@ type cancelRequest struct {
 func (q *cancelRequest) read(p *params) error {
 	q.purge = p.flag("purge")
 	return q.changeRequest.read(p)
+}
+
+type retryRequest struct {
+	changeRequest
+	redo string // see api.ActionRequest.Redo
+}
+
+func (q *retryRequest) read(p *params) error {
+	redo, isGiven := p.get("redo")
+	if isGiven && redo == "" {
+		p.problems.add(jobs.Invalid("query", "redo", "value_error.missing", "is empty; give the name of a failed step, or a pattern such as 'page *'"))
+	}
+	p.problems.add(checkRedo("query", redo))
+
+	q.redo = redo
+	return q.changeRequest.read(p)
+}
+
+// checkRedo returns an error unless a pattern could match the name of a step.
+func checkRedo(where, pattern string) error {
+	if len(pattern) > jobs.MaxNameBytes || !utf8.ValidString(pattern) {
+		return jobs.Invalid(where, "redo", "value_error.str", "%q is not up to %d bytes of UTF-8, as a step's name is", jobs.Clip(pattern), jobs.MaxNameBytes)
+	}
+	return nil
 }
 
 // jobReply is an updated job. durability is whether the change is on both nodes' disks, as ack may demand.
@@ -71,10 +96,18 @@ func (s *jobServer) replyToChange(ctx context.Context, action string, id jobs.ID
 }
 
 // retryJob serves POST /v1/jobs/{id}/retry.
-func (s *jobServer) retryJob(ctx context.Context, req changeRequest) (jobReply, error) {
+func (s *jobServer) retryJob(ctx context.Context, req retryRequest) (jobReply, error) {
 	if s.gate.Stopping() {
 		return jobReply{}, errStopping()
 	}
+
+	action := "retry"
+	if req.redo != "" {
+		action = "redo"
+		if err := s.steps.Redo(ctx, req.id, req.redo); err != nil {
+			return s.replyToChange(ctx, action, req.id, nil, err)
+		}
+	}
 	out, err := s.queue.Retry(ctx, []jobs.ID{req.id}, req.ack)
-	return s.replyToChange(ctx, "retry", req.id, out, err)
+	return s.replyToChange(ctx, action, req.id, out, err)
 }

@@ -53,7 +53,7 @@ func (s *limitServer) serveLimit(h func(w http.ResponseWriter, r *http.Request, 
 		out := wire.LimitStatusOf(&l)
 		out.DefaultRetries, out.DefaultTimeout = l.Defaults.Retries, l.Defaults.Timeout.Seconds()
 		if l.Defaults.MaxBackoff > 0 {
-			out.DefaultMaxBackoff = shortDuration(l.Defaults.MaxBackoff)
+			out.DefaultMaxBackoff = wire.ShortDuration(l.Defaults.MaxBackoff)
 		}
 
 		if hasOnlyDefaults := !l.IsZero() && !hasLimit(&l); hasOnlyDefaults {

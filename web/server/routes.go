@@ -54,7 +54,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 	steps := &stepServer{gate: g, transport: t, steps: cfg.Steps, maxInput: cfg.Limits.InputBytes}
 	job := &jobServer{
 		gate: g, audit: audit, limits: &cfg.Limits, queue: cfg.Queue, reader: cfg.Reader,
-		tasks: cfg.Tasks, browser: cfg.Browser, sign: cfg.Sign, pair: cfg.Pair, node: cfg.Node,
+		tasks: cfg.Tasks, steps: cfg.Steps, browser: cfg.Browser, sign: cfg.Sign, pair: cfg.Pair, node: cfg.Node,
 	}
 	results := &resultServer{gate: g, transport: t, queue: cfg.Queue, reader: cfg.Reader, maxTop: cfg.Limits.Top}
 	blobs := &blobServer{gate: g, transport: t, reader: cfg.Reader, tasks: cfg.Tasks, pair: cfg.Pair, maxInput: cfg.Limits.InputBytes}
@@ -89,7 +89,7 @@ func (s *Server) newRoutes(cfg Config) []route {
 		{"GET /v1/jobs", users, listQuery, handle(a, job.listJobs)},
 		{"GET /v1/jobs/{id}", users, lenient("details", "wait"), handle(a, job.getJob)},
 		{"DELETE /v1/jobs/{id}", users, strict("purge", "ack"), handle(a, job.cancelJob)},
-		{"POST /v1/jobs/{id}/retry", users, strict("ack"), handle(a, job.retryJob)},
+		{"POST /v1/jobs/{id}/retry", users, strict("ack", "redo"), handle(a, job.retryJob)},
 		{"POST /v1/jobs/{id}/reschedule", users, strict("delay", "run_at", "ack"), handle(a, job.rescheduleJob)},
 		{leaseByIDRoute, users, lenient("lease", "worker"), leases.leaseJob},
 		{"GET /v1/jobs/{id}/checkpoints", users, lenient(), handle(a, job.checkpoints)},

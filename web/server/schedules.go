@@ -309,7 +309,7 @@ func checkScheduleArgs(args []jobs.Arg) error {
 func scheduleOf(s *cron.Status) api.Schedule {
 	out := api.Schedule{
 		Name: s.Name, Owner: s.Owner, Next: append([]time.Time{}, s.Next...), ChangedAt: s.ChangedAt, Error: s.Problem,
-		Cron: s.Cron, Zone: s.Zone, CatchUp: shortDuration(s.CatchUp), Overlap: s.Overlap,
+		Cron: s.Cron, Zone: s.Zone, CatchUp: wire.ShortDuration(s.CatchUp), Overlap: s.Overlap,
 		Kind: s.Kind, Data: s.Input, Label: s.Label, Priority: s.Priority, Timeout: s.Timeout.Seconds(),
 	}
 
@@ -323,7 +323,7 @@ func scheduleOf(s *cron.Status) api.Schedule {
 		out.Args = append(out.Args, string(arg))
 	}
 	if s.MaxBackoff > 0 {
-		out.MaxBackoff = shortDuration(s.MaxBackoff)
+		out.MaxBackoff = wire.ShortDuration(s.MaxBackoff)
 	}
 
 	out.Last = slotOf(s.Last)
@@ -359,13 +359,4 @@ func slotOf(j *cron.SlotJob) *api.ScheduleSlot {
 		slot.Outcome = job.Delayed
 	}
 	return slot
-}
-
-// shortDuration is d.String without the trailing units that are zero: "24h" for "24h0m0s".
-func shortDuration(d time.Duration) string {
-	text := strings.Replace(d.String(), "m0s", "m", 1)
-	if strings.HasSuffix(text, "h0m") {
-		return strings.TrimSuffix(text, "0m")
-	}
-	return text
 }

@@ -28,6 +28,7 @@ type TaskParts struct {
 	Workers    *programjobs.Workers
 	Registrar  *programjobs.Registrar
 	Runs       *programjobs.Runs
+	Steps      *programjobs.Steps
 }
 
 type Config struct {

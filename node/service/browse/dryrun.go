@@ -72,14 +72,15 @@ func (b *Browser) countChanges(ctx context.Context, a *action, ids []jobs.ID, q 
 		if q.State != jobs.StateFailed {
 			return 0, nil
 		}
-		return b.countRetries(ctx, q, a.Jobs, maxDryRunJobs)
+		return b.countRetries(ctx, a, q, maxDryRunJobs)
 	}
 	return a.Jobs, nil
 }
 
-// countRetries returns how many of the total jobs that match q a retry would change. It stops after reading
+// countRetries returns how many of the jobs that match q a retry would change. It stops after reading
 // limit jobs, and assumes that the rest would change.
-func (b *Browser) countRetries(ctx context.Context, q jobs.ListQuery, total, limit int64) (int64, error) {
+func (b *Browser) countRetries(ctx context.Context, a *action, q jobs.ListQuery, limit int64) (int64, error) {
+	total := a.Jobs
 	var examined, changeable int64
 	for examined < min(total, limit) {
 		page, err := b.Queue.Jobs(ctx, q)
@@ -88,7 +89,7 @@ func (b *Browser) countRetries(ctx context.Context, q jobs.ListQuery, total, lim
 		}
 		examined += int64(len(page.Jobs))
 		views := slices.DeleteFunc(page.Jobs, func(v jobs.View) bool { return v.Purged })
-		n, err := b.countChangeable(ctx, api.DoRetry, views)
+		n, err := b.countChangeable(ctx, a, views)
 		if err != nil {
 			return 0, err
 		}
@@ -113,17 +114,21 @@ func (b *Browser) countChangesByID(ctx context.Context, a *action, ids []jobs.ID
 			return v.Task == nil || store.CheckReschedule(&v.Job, v.Task, time.Until(a.runAt)) != nil
 		})
 	}
-	return b.countChangeable(ctx, a.Do, views)
+	return b.countChangeable(ctx, a, views)
 }
 
-func (b *Browser) countChangeable(ctx context.Context, do string, views []jobs.View) (n int64, err error) {
+func (b *Browser) countChangeable(ctx context.Context, a *action, views []jobs.View) (n int64, err error) {
 	for i := range views {
 		v := &views[i]
-		if refusal(do, v) != nil {
+		if refusal(a.Do, v) != nil {
 			continue
 		}
+		if a.redo != "" && b.Tasks.Steps.CheckRedo(ctx, &v.Job, a.redo) != nil {
+			continue
+		}
+
 		lacksInputs := false
-		if do == api.DoRetry && v.Kind != "" {
+		if a.Do == api.DoRetry && v.Kind != "" {
 			if lacksInputs, err = b.Store.Blobs.LacksRetryInputs(ctx, &v.Job); err != nil {
 				return 0, err
 			}

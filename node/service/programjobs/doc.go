@@ -85,4 +85,5 @@
 //
 //	steps.go                       steps, answers and waits
 //	children.go                    child jobs
+//	redo.go                        voids the failures of steps before a retry
 package programjobs

@@ -91,6 +91,9 @@ func addTask(j *api.Job, v jobs.View) {
 
 	j.Run = t.Tags.Run
 	j.Retries = t.Retries
+	if t.MaxBackoff > 0 {
+		j.MaxBackoff = ShortDuration(t.MaxBackoff)
+	}
 	if t.Tags.Label != "" {
 		j.Labels = []string{t.Tags.Label}
 	}
@@ -120,7 +123,10 @@ func addDelay(j *api.Job, v jobs.View) {
 	case t.Phase == jobs.Paused && t.Snoozed:
 		j.Delayed, at = api.DelayedSnoozed, t.SnoozedUntil()
 		if w := t.WaitsFor(); w != nil {
-			j.WaitsFor = &api.WaitsFor{Answers: w.Answers, Children: w.Children}
+			j.WaitsFor = &api.WaitsFor{Answers: w.Answers, Children: w.Children, Sleep: w.Sleep}
+			if len(w.Answers) > 0 {
+				j.WaitsFor.Until = w.Until.UTC().Truncate(time.Microsecond)
+			}
 		}
 	case t.Phase == jobs.Paused:
 		j.Delayed, at = api.DelayedRetry, t.Due
@@ -153,4 +159,13 @@ func PausesOf(all jobs.Pauses) []api.Pause {
 		out[i] = api.Pause{Kind: p.Kind, By: p.By, Reason: p.Reason, At: p.At}
 	}
 	return out
+}
+
+// ShortDuration is d.String without the trailing units that are zero: "24h" for "24h0m0s".
+func ShortDuration(d time.Duration) string {
+	text := strings.Replace(d.String(), "m0s", "m", 1)
+	if strings.HasSuffix(text, "h0m") {
+		return strings.TrimSuffix(text, "0m")
+	}
+	return text
 }

@@ -21,22 +21,32 @@ const (
 	retryConcurrency = 32 // concurrent requests; the node can commit several in one transaction
 	maxSkipMessages  = 10 // the most skipped jobs to report individually; the rest are only counted
 	failedFlag       = "failed"
+	redoFlag         = "redo"
 )
 
 func retryCommand(ui *term.Terminal, private PrivateNode, formats []cli.Flag) *cli.Command {
+	flags := []cli.Flag{
+		&cli.StringFlag{Name: redoFlag, Usage: "also repeat the failed `STEP`, even if a later step may have compensated for it; * matches any text"},
+		&cli.BoolFlag{Name: failedFlag, Usage: "select all failed jobs", Category: term.GroupFilter, DisableDefaultText: true},
+	}
 	return &cli.Command{
 		Name: "retry", Usage: "retry failed jobs", ArgsUsage: "ID|NAME...|-",
 		Description: "The job is queued again under the same ID, so clients that wait for it keep waiting. A\n" +
 			"hash job resumes from its last kept checkpoint. Cancelled jobs cannot be retried; submit\n" +
 			"them again.\n\n" +
 			"   workmanager job retry --failed\n" +
-			"   workmanager job retry --error 'workers lost'\n\n" +
+			"   workmanager job retry --error 'workers lost'\n" +
+			"   workmanager job retry --kind import --redo 'page *'\n\n" +
 			"With a filter, retries all matching failed jobs and prints their number. It fails if\n" +
 			"jobs match and none can be retried.",
-		Flags:        slices.Concat([]cli.Flag{&cli.BoolFlag{Name: failedFlag, Usage: "select all failed jobs", Category: term.GroupFilter, DisableDefaultText: true}}, actionFlags(), formats),
+		Flags:        slices.Concat(flags, actionFlags(), formats),
 		BashComplete: completeIDs(ui, private),
 		Action: func(c *cli.Context) error {
-			return applyAction(c, ui, private, api.ActionRequest{Do: api.DoRetry}, clientAction(ui, private, retryByID))
+			redo := c.String(redoFlag)
+			if redo == "" && c.IsSet(redoFlag) {
+				return term.Usagef("--redo is empty; give the name of a failed step, or a pattern such as 'page *'")
+			}
+			return applyAction(c, ui, private, api.ActionRequest{Do: api.DoRetry, Redo: redo}, clientAction(ui, private, retryByID))
 		},
 	}
 }
@@ -48,15 +58,16 @@ func retryByID(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 	if err != nil {
 		return err
 	}
-	r := &retrier{ui: ui, cl: cl, views: map[int]jobs.View{}}
+	r := &retrier{ui: ui, cl: cl, redo: c.String(redoFlag), views: map[int]jobs.View{}}
 	err = r.run(c.Context, ids)
 	return cmp.Or(err, r.firstSkip, r.print(term.Format(c)))
 }
 
 // retrier retries many jobs concurrently and collects the results.
 type retrier struct {
-	ui *term.Terminal
-	cl *client.Client
+	ui   *term.Terminal
+	cl   *client.Client
+	redo string // the value of --redo
 
 	mu        sync.Mutex        // guards the rest
 	views     map[int]jobs.View // the retried jobs, by argument index
@@ -131,6 +142,9 @@ func (r *retrier) retry(ctx context.Context, id jobs.ID, v jobs.View) (jobs.View
 	if v.Rank == jobs.Failed && v.Task != nil && v.Task.IsLocalOnly() {
 		return v, jobs.ErrLocalOnly(id)
 	}
+	if r.redo != "" {
+		return r.cl.Redo(ctx, id, r.redo, jobs.AckDefault)
+	}
 	return r.cl.Retry(ctx, id, jobs.AckDefault)
 }
 
@@ -142,7 +156,7 @@ func (r *retrier) record(i int, v jobs.View, err error) error {
 	case err == nil:
 		r.done++
 		r.views[i] = v
-	case code == jobs.CodeNotFailed || code == jobs.CodeNotFound:
+	case code == jobs.CodeNotFailed, code == jobs.CodeNotFound, code == jobs.CodeConflict:
 		r.skipped++
 		switch {
 		case r.firstSkip == nil: // reported as the command's error
