@@ -14,6 +14,13 @@ import (
 // stopWindow is how long before or after a worker's stop a failure may come that the same signal has caused.
 const stopWindow = time.Second
 
+// stopFailure is the outcome of an attempt whose failure a stop may have caused. It releases the job, but a node excuses
+// only jobs.MaxExcuses of those.
+type stopFailure struct{ err error }
+
+func (f *stopFailure) Error() string { return errWorkerStopping.Error() + ", after: " + f.err.Error() }
+func (f *stopFailure) Unwrap() error { return errWorkerStopping }
+
 // stopWatch recognises the failures that a worker's stop has caused. A service manager or a terminal signals the
 // handlers' children too, and one may die before the worker has seen its own signal. It is safe for concurrent use.
 type stopWatch struct {
