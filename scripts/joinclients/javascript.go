@@ -11,7 +11,8 @@ var javaScript = language{
 	output: "workmanager.mjs",
 	modules: []string{
 		"models", "errors", "encoding", "values", "options", "signals", "transport", "plain_waits", "follow_ups", "batching", "bulk",
-		"steps", "texts", "execution", "leasing", "keeper", "stopping", "worker", "handler_process", "watching", "waiting", "client", "fake", "index",
+		"stopping", "node_steps", "chain", "steps",
+		"texts", "execution", "leasing", "keeper", "worker", "handler_process", "watching", "waiting", "client", "fake", "index",
 	},
 	comment:     "//",
 	separator:   "\n",

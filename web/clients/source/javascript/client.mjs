@@ -9,6 +9,7 @@ import { Unavailable, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
 import { currentParent, submitHeaders, takeFollowUp, watchWait } from "./follow_ups.mjs";
 import { HandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
+import { NodeSteps } from "./node_steps.mjs";
 import {
   filterParams,
   HeaderSource,
@@ -23,7 +24,7 @@ import {
   scheduleSpec,
 } from "./options.mjs";
 import { PlainWaits } from "./plain_waits.mjs";
-import { checkStepName, NodeSteps } from "./steps.mjs";
+import { checkStepName } from "./steps.mjs";
 import { splitNodes, Transport } from "./transport.mjs";
 import { dataToJSON } from "./values.mjs";
 import { JobReader } from "./waiting.mjs";
@@ -35,7 +36,7 @@ import { Worker } from "./worker.mjs";
 /** @import { JobHeaders, RescheduleOptions, Schedule, ScheduleOptions, SubmitArguments } from "./models.mjs" */
 /** @import { Limit, LimitOptions, NewJob, SubmitOptions, TextUpdate, WorkOptions } from "./models.mjs" */
 /** @import { FilterParams, Start } from "./options.mjs" */
-/** @import { StepStore } from "./steps.mjs" */
+/** @import { StepStore } from "./node_steps.mjs" */
 
 const ACTION_POLL = 0.25; // between requests for the progress of an action
 const INTERRUPTIONS = ["stopping", "not_found", "unavailable"]; // the codes of an action whose node has stopped or lost it

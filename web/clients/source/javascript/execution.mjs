@@ -26,7 +26,7 @@ import { encode, parseValue, resolveMembers, resultToJSON } from "./values.mjs";
 
 /** @import { Attempt, Duration, Handler, WorkOptions } from "./models.mjs" */
 /** @import { PlainWaits } from "./plain_waits.mjs" */
-/** @import { StepStore } from "./steps.mjs" */
+/** @import { StepStore } from "./node_steps.mjs" */
 
 const MAX_KINDS = 64;
 export const MAX_INLINE_OUTPUT = 64 << 10;
