@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"reflect"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -261,7 +263,11 @@ func (a *stepAttempt) interruption(ctx context.Context) error {
 // isInStep reports whether the caller is a step's function. The stack shows one that passes on the handler's context
 // instead of its own, and would otherwise wait for itself for ever.
 func (a *stepAttempt) isInStep(ctx context.Context) bool {
-	return ctx.Value(inStepKey{}) == a || bytes.Contains(debug.Stack(), []byte("client.(*stepAttempt).execute("))
+	if ctx.Value(inStepKey{}) == a {
+		return true
+	}
+	method := runtime.FuncForPC(reflect.ValueOf((*stepAttempt).execute).Pointer())
+	return bytes.Contains(debug.Stack(), []byte(method.Name()+"("))
 }
 
 // markFailed notes that the handler gets a failure. unsaved is the cause, if the failure has not been saved.
@@ -293,7 +299,7 @@ func (a *stepAttempt) actOnFailures(ctx context.Context) error {
 				return a.abort(err)
 			}
 		}
-		if err := a.chain.makeFinal(name); err != nil {
+		if err := a.chain.markFinal(name); err != nil {
 			return a.abort(err)
 		}
 
@@ -302,39 +308,4 @@ func (a *stepAttempt) actOnFailures(ctx context.Context) error {
 		a.mu.Unlock()
 	}
 	return nil
-}
-
-// newWaitAlarm returns the alarm for a worker whose handlers all wait for other jobs in their slots.
-func newWaitAlarm(slots int, log *slog.Logger) *slotAlarm {
-	return &slotAlarm{slots: slots, ring: func() {
-		log.Error("all slots have waited for other jobs for a minute, and may be deadlocked; use job.Run, which frees the slot", "slots", slots)
-	}}
-}
-
-// beginPlainWait counts a handler's slot as waiting, if ctx is a handler's. After a wait that has timed out, the slot
-// counts for another second, in which a loop begins the next.
-func beginPlainWait(ctx context.Context) (end func(isTimedOut bool)) {
-	a, _ := ctx.Value(attemptKey{}).(*stepAttempt)
-	if a == nil || a.waiting == nil {
-		return func(bool) {}
-	}
-
-	a.addPlainWaits(1)
-	return func(isTimedOut bool) {
-		if isTimedOut {
-			time.AfterFunc(time.Second, func() { a.addPlainWaits(-1) })
-		} else {
-			a.addPlainWaits(-1)
-		}
-	}
-}
-
-func (a *stepAttempt) addPlainWaits(n int) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	wasWaiting := a.plainWaits > 0
-	a.plainWaits += n
-	if wasWaiting != (a.plainWaits > 0) {
-		a.waiting.add(n)
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -26,8 +27,7 @@ const (
 	stepChildren = "children" // a list of savedChild
 	stepRetry    = "retry"    // a list of the names whose outcomes are void
 
-	// stepStarted has a wait's deadline in Unix seconds, or the hash of a run's kind and inputs. After a failure with the
-	// same name it is null, and makes that failure final.
+	// stepStarted has four meanings; see saveDeadline, saveInputHash, markFinal and markChildrenRetried.
 	stepStarted = "started"
 )
 
@@ -118,6 +118,31 @@ func (c *stepChain) save(name, stepType string, value []byte) (api.Step, error) 
 	return step, nil
 }
 
+// saveDeadline stores the deadline of a wait in Unix seconds, unless it has one, and returns the stored deadline.
+func (c *stepChain) saveDeadline(name string, deadline time.Time) (time.Time, error) {
+	seconds := float64(deadline.UnixMilli()) / 1000
+	step, err := c.save(name, stepStarted, strconv.AppendFloat(nil, seconds, 'f', -1, 64))
+	if err == nil {
+		err = c.decode(step, &seconds)
+	}
+	return time.UnixMilli(int64(seconds * 1000)), err
+}
+
+// saveInputHash stores the hash of a run's kind and inputs, and returns the key of its children. It fails if an earlier
+// attempt has stored another hash.
+func (c *stepChain) saveInputHash(name string, hash []byte) (key string, _ error) {
+	step, err := c.save(name, stepStarted, hash)
+	if err != nil {
+		return "", err
+	}
+
+	saved, err := c.value(step)
+	if err == nil && !bytes.Equal(saved, hash) {
+		err = Permanent(fmt.Errorf("%s: the kind or inputs differ from an earlier attempt's; make them in a step", name))
+	}
+	return step.ID, err
+}
+
 // isFinal reports whether a handler has acted on the failure with a name.
 func (c *stepChain) isFinal(name string) bool {
 	c.mu.Lock()
@@ -125,8 +150,8 @@ func (c *stepChain) isFinal(name string) bool {
 	return c.final[name]
 }
 
-// makeFinal records that the handler acts on a saved failure, so that no attempt voids it.
-func (c *stepChain) makeFinal(name string) error {
+// markFinal records that the handler acts on a saved failure, so that no attempt voids it.
+func (c *stepChain) markFinal(name string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for !c.final[name] {
@@ -166,8 +191,8 @@ func (c *stepChain) isVoided(name string) bool {
 	return c.voided[name]
 }
 
-// restart records that the failed children of a voided run have been retried.
-func (c *stepChain) restart(name string, hash []byte) (err error) {
+// markChildrenRetried records that the failed children of a voided run have been retried.
+func (c *stepChain) markChildrenRetried(name string, hash []byte) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for c.voided[name] && err == nil {
