@@ -191,7 +191,7 @@ func (s *Leases) yieldTo(ctx context.Context, b outputBudget, isKeptLonger bool,
 		for i := 0; i < len(page) && excess > 0; i++ {
 			k := page[i]
 			at.due, at.n = k.due, k.n
-			if k.rank == jobs.Completed && k.doneAt <= endedBy && b.costOf(k) > 0 {
+			if k.rank > jobs.Failed && k.doneAt <= endedBy && b.costOf(k) > 0 {
 				rows = append(rows, k.n)
 				excess -= b.costOf(k)
 			}
@@ -211,11 +211,12 @@ func (s *Leases) yieldTo(ctx context.Context, b outputBudget, isKeptLonger bool,
 	return false, nil
 }
 
-// yieldOutputs deletes the blobs of those rows that are still completed by endedBy and due by dueBy, and counts them.
+// yieldOutputs deletes the blobs of those rows that became final by endedBy and are due by dueBy, and counts them. The
+// only blobs of cancelled rows are the kept values of steps and answers.
 func (w *jobWriter) yieldOutputs(rows []int64, endedBy int64, dueBy time.Time) (deleted int, _ error) {
 	for _, n := range rows {
 		r, err := scanRow(w.db.row(rowByNSQL, n))
-		isOld := err == nil && r.job.Rank == jobs.Completed && micros(r.job.DoneAt) <= endedBy
+		isOld := err == nil && r.job.Rank > jobs.Failed && micros(r.job.DoneAt) <= endedBy
 		if isOld && !w.families.isNeeded(r.job.ID) {
 			err = w.expireBlobs(n, dueBy)
 			deleted++
