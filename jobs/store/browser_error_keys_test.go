@@ -66,7 +66,7 @@ func (f *failedJobs) add(run string, errs ...string) {
 
 // groups returns the number of matching jobs by their error key.
 func (f *failedJobs) groups(filter jobs.Filter) map[string]int64 {
-	all, _, err := f.Browser.Errors(f.t.Context(), filter, 200)
+	all, _, err := f.Browser.Errors(f.t.Context(), filter)
 	jobstest.Check(f.t, err)
 	byKey := map[string]int64{}
 	for _, g := range all {
@@ -138,11 +138,11 @@ func TestErrors_namesCausesWhetherOrNotTheyHaveATally(t *testing.T) {
 		f.checkCauses(jobs.Filter{Error: "USER 17"}, map[string]int64{"no phone number for user #": 11})
 		f.checkCauses(jobs.Filter{Error: "no user '…' in"}, map[string]int64{"no user '…' in {}": 120})
 
-		counts, _, err := f.Browser.Errors(t.Context(), jobs.Filter{}, 2)
+		counts, _, err := f.Browser.Errors(t.Context(), jobs.Filter{})
 		jobstest.Check(t, err)
 		jobstest.Check(t, f.Browser.SampleErrors(t.Context(), jobs.Filter{}, []*KindError{&counts[1]}, 50))
-		if c := counts[1]; len(counts) != 2 || len(c.Latest) != 50 || !jobs.HasErrorKey(c.Example, "file", c.ErrorKey) {
-			t.Errorf("%d causes, the second with %d samples such as %q; want 2, and 50 of %q", len(counts), len(c.Latest), c.Example, c.ErrorKey)
+		if c := counts[1]; len(counts) != len(want) || len(c.Latest) != 50 || !jobs.HasErrorKey(c.Example, "file", c.ErrorKey) {
+			t.Errorf("%d causes, the second with %d samples such as %q; want %d, and 50 of %q", len(counts), len(c.Latest), c.Example, len(want), c.ErrorKey)
 		}
 
 		groups, _, err := f.JobTable.Failures(t.Context(), 1000)
@@ -172,7 +172,7 @@ func TestErrors_examinesOnlyTheNewestJobsWithoutATally(t *testing.T) {
 	f.add("r", "old cause")
 	f.add("r", errorsOf(maxMatches, "new cause #")...)
 
-	counts, atLeast, err := f.Browser.Errors(t.Context(), jobs.Filter{}, 200)
+	counts, atLeast, err := f.Browser.Errors(t.Context(), jobs.Filter{})
 	if err != nil || !atLeast || len(counts) != maxErrors+1 || counts[0].Jobs != maxMatches {
 		t.Errorf("%d causes, atLeast %v, error %v; want a lower bound without the old cause", len(counts), atLeast, err)
 	}

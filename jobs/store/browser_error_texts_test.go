@@ -12,7 +12,7 @@ import (
 
 // countTexts returns the causes of the matching jobs, with their texts.
 func (f *failedJobs) countTexts(filter jobs.Filter) (causes []*KindError) {
-	all, _, err := f.Browser.Errors(f.t.Context(), filter, 200)
+	all, _, err := f.Browser.Errors(f.t.Context(), filter)
 	jobstest.Check(f.t, err)
 	for i := range all {
 		causes = append(causes, &all[i])

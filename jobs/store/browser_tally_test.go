@@ -111,7 +111,7 @@ func checkSearchForAbandoned(t *testing.T, mark, loss, word string) {
 	if err != nil || len(page) != losses {
 		t.Errorf("listed %d jobs, %v; want %d", len(page), err, losses)
 	}
-	groups, _, err := s.Browser.Errors(ctx, f, 200)
+	groups, _, err := s.Browser.Errors(ctx, f)
 	if err != nil || len(groups) != 2 || groups[0].Jobs+groups[1].Jobs != losses {
 		t.Errorf("found the groups %+v, %v; want two with %d jobs", groups, err, losses)
 	}

@@ -119,7 +119,7 @@ func TestFind_rareErrorExaminesBoundedNumberOfRetryingJobs(t *testing.T) {
 	if totals, err := s.Browser.Totals(t.Context(), f); err != nil || totals.Queued != 1 || !totals.AtLeast {
 		t.Errorf("counted %+v (%v), want at least 1", totals, err)
 	}
-	if groups, atLeast, err := s.Browser.Errors(t.Context(), f, 10); err != nil || len(groups) != 0 || !atLeast {
+	if groups, atLeast, err := s.Browser.Errors(t.Context(), f); err != nil || len(groups) != 0 || !atLeast {
 		t.Errorf("groups = %+v, atLeast is %t (%v); want none and true", groups, atLeast, err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 type FailureGroup struct {
 	Error   string // the error of the job Example
 	Jobs    int64
+	FirstAt time.Time
 	LastAt  time.Time
 	Example jobs.ID // the job that failed most recently
 }
@@ -62,6 +63,7 @@ func (s *JobTable) Failures(ctx context.Context, limit int) ([]FailureGroup, int
 		}
 
 		g.Jobs++
+		g.FirstAt = earliest(g.FirstAt, fromMicros(f.at))
 		if last := fromMicros(f.at); last.After(g.LastAt) {
 			g.Error, g.LastAt = jobs.StripColours(f.err), last
 			copy(g.Example[:], f.id)

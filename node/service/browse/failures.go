@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"workmanager/jobs"
 	"workmanager/jobs/rights"
@@ -28,17 +29,15 @@ func (b *Browser) Failures(ctx context.Context, f jobs.Filter, limit int) (api.F
 		return l, nil
 	}
 
-	counts, atLeast, err := b.Store.Browser.Errors(ctx, f, limit+1)
+	counts, atLeast, err := b.Store.Browser.Errors(ctx, f)
 	if err != nil {
 		return l, err
 	}
 	l.AtLeast = atLeast
 
 	byError := splitByError(counts)
-	if len(byError) > limit {
-		l.More = true
-		byError = byError[:limit]
-	}
+	l.More = len(byError) > limit
+	byError = jobs.SelectCauses(byError, limit, firstFailure)
 	if err := b.sampleErrors(ctx, f, byError); err != nil {
 		return l, err
 	}
@@ -92,6 +91,11 @@ func splitByError(counts []store.KindError) (byError [][]*store.KindError) {
 		byError[last] = append(byError[last], &counts[i])
 	}
 	return byError
+}
+
+// firstFailure returns when an error first occurred in any of its kinds.
+func firstFailure(kinds []*store.KindError) time.Time {
+	return slices.MinFunc(kinds, func(a, b *store.KindError) int { return a.FirstAt.Compare(b.FirstAt) }).FirstAt
 }
 
 // sampleErrors reads the latest jobs of each error's most frequent kinds, maxSampledFailures in all.

@@ -158,3 +158,28 @@ func TestFailures_foldedCauseHasAVerdictAndIsFoundFromAJob(t *testing.T) {
 		t.Errorf("failures = %+v, want 6 bad inputs with the key %q", l, d.FoldedErrorKey)
 	}
 }
+
+func TestFailures_listsANewCauseAmongMoreFrequentOnes(t *testing.T) {
+	f := newFixture(t)
+	for i, cause := range numbered("exit ", 6) {
+		f.finish(ofKind("mail"), "w", slices.Repeat([]string{cause}, 8-i)...)
+	}
+	f.finish(ofKind("mail"), "w", "new")
+	f.finish(ofKind("mail"), "w", "exit 3") // an old cause that continues
+
+	for limit, want := range map[int][]string{
+		1: {"exit 0"},
+		3: {"exit 0", "exit 1", "new"},
+		4: {"exit 0", "exit 1", "exit 5", "new"},
+		7: {"exit 0", "exit 1", "exit 2", "exit 3", "exit 4", "exit 5", "new"},
+	} {
+		list := jobstest.Must(f.Failures(t.Context(), jobs.Filter{}, limit))
+		var got []string
+		for _, failure := range list.Failures {
+			got = append(got, failure.ErrorKey)
+		}
+		if !slices.Equal(got, want) || list.More != (limit < 7) {
+			t.Errorf("limit %d: got %q, more %v; want %q", limit, got, list.More, want)
+		}
+	}
+}

@@ -481,7 +481,7 @@ func (r *Reader) recentFailures(ctx context.Context, now time.Time, count int64)
 	}
 
 	f := api.Failures{Groups: []api.FailureGroup{}, Looked: looked}
-	for _, g := range groups[:min(len(groups), failureGroups)] {
+	for _, g := range jobs.SelectCauses(groups, failureGroups, func(g store.FailureGroup) time.Time { return g.FirstAt }) {
 		f.Groups = append(f.Groups, api.FailureGroup{Error: g.Error, Jobs: g.Jobs, LastAt: g.LastAt, Example: g.Example.String()})
 	}
 

@@ -2,6 +2,7 @@ package status
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -246,5 +247,22 @@ func TestExplain_purgedProgramJobHasNoCheckpoints(t *testing.T) {
 	const want = "Completed 4 s after submission.\nThe input, the output and the logs were purged."
 	if got := f.explain(t.Context(), id); got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestStatus_listsANewCauseAmongMoreFrequentOnes(t *testing.T) {
+	f := newFixture(t)
+	fail := func(cause string) {
+		f.order(jobs.TaskSpec{})
+		f.finish(f.lease("w"), cause)
+	}
+	for i := range 2 * failureGroups {
+		fail(fmt.Sprint("exit ", i/2))
+	}
+	fail("new")
+
+	groups := f.status().Failures.Groups
+	if len(groups) != failureGroups || groups[failureGroups-1].Error != "new" {
+		t.Errorf("got %+v, want %d groups that end with the new cause", groups, failureGroups)
 	}
 }
