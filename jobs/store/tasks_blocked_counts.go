@@ -11,6 +11,7 @@ import (
 // This file counts the jobs that an active snooze or a limit per label blocks, for the status and the demand.
 
 // Blockage applies a kind's active snoozes and its limit per label to a number of due jobs. An empty owner matches all.
+// No job of a paused kind counts as blocked, since it waits for the end of the pause.
 func (s *TaskTable) Blockage(ctx context.Context, limits jobs.KindLimits, kind, owner string, due int64) (b jobs.Blockage, err error) {
 	snoozes := map[labelKey]*jobs.ActiveSnooze{} // by labelKey.owner
 	for name, snooze := range s.ActiveSnoozes(kind) {
@@ -20,9 +21,14 @@ func (s *TaskTable) Blockage(ctx context.Context, limits jobs.KindLimits, kind, 
 		}
 	}
 
+	pauses, err := s.registry.Pauses(ctx)
+	if err != nil {
+		return b, err
+	}
+
 	var room map[labelKey]int64 // the jobs that could start if there were no snoozes, by labelKey.owner
 	switch {
-	case due <= 0:
+	case due <= 0 || pauses.Of(kind) != nil:
 		return b, nil
 	case limits.Of(kind).HasPerLabel():
 		room, b.MinSeconds, err = s.roomPerLabel(ctx, limits, kind, owner)

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -74,5 +75,24 @@ func TestStatus_fairKindIsNotLimited(t *testing.T) {
 	jobstest.Must(0, f.store.TaskTable.SortFair(t.Context()))
 	if st := f.status(); st.OldestQueuedAt == nil || st.Kinds[0].AtLimit || st.Kinds[0].Limit != nil || !st.Kinds[0].Fair {
 		t.Errorf("oldest %v, kinds %+v; want an old job, and a fair kind without a limit", st.OldestQueuedAt, st.Kinds)
+	}
+}
+
+func TestStatus_pausedKindDoesNotWaitForItsLimit(t *testing.T) {
+	for _, limit := range []jobs.KindLimit{{PerLabel: 1}, {Concurrency: 1}} {
+		f, last := limited(t, limit)
+		f.order(jobs.TaskSpec{Action: jobs.Action{Kind: "mail"}}) // so that the pause is not the headline
+		jobstest.Must(f.tasks.Registrar.SetPause(t.Context(), jobs.Pause{Kind: "gzip"}, true))
+
+		f.expect(last, "gzip is paused")
+		st := f.status()
+		if k := st.Kinds[0]; k.Kind != "gzip" || k.Blocked > 0 || k.AtLimit {
+			t.Errorf("%+v: got %+v, want no job that waits for the limit", limit, k)
+		}
+		for _, forecast := range []string{st.Forecast.Reason, st.Plain.Text} {
+			if strings.Contains(forecast, "limit") {
+				t.Errorf("%+v: the forecast blames the limit: %q", limit, forecast)
+			}
+		}
 	}
 }

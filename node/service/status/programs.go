@@ -55,7 +55,7 @@ func (r *Reader) addKinds(ctx context.Context, st *api.Status, counts []jobs.Kin
 		if k.LeftSecs > 0 {
 			k.LeftSecs = max(k.LeftSecs, c.Blockage.MinSeconds)
 		}
-		if c.Limit != nil {
+		if c.Limit != nil && pauses.Of(k.Kind) == nil {
 			limited[c.Limit.Kind].apply(&k)
 		}
 		st.Kinds = append(st.Kinds, k)
