@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"workmanager/jobs/hash/hashchain"
 	"workmanager/jobs/hash/hashworker"
 	"workmanager/node/internal/display"
 	"workmanager/node/internal/exec"
@@ -83,8 +84,8 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 	}
 	// A service that fails stops the node. One that has nothing to do may return nil early.
-	startService := func(run func() error) *service {
-		return start(func() error {
+	startService := func(name string, run func() error) *service {
+		return start(name, func() error {
 			err := run()
 			if err != nil {
 				endGrace()
@@ -93,22 +94,22 @@ func (n *Node) Run(ctx context.Context) error {
 			return err
 		})
 	}
-	writer := startService(func() error { return n.store.Run(write) })
-	queueLoop := startService(func() error { return n.queue.Run(work) })
-	retention := startService(func() error { return n.queue.Retain(work) })
-	blobChecks := startService(func() error { return n.store.Blobs.WatchBlobs(work, n.cfg.CompareInterval) })
-	taskLoop := startService(func() error { return n.tasks.Run(work) })
-	actions := startService(func() error { return n.browser.Run(work) }) // bulk actions on jobs, such as cancel and retry
-	indexing := startService(func() error { return n.index.Run(work) })
-	localWorker := startService(func() error { return n.runLocalWorker(work) })
-	pair := startService(func() error { return n.pair.Run(replicate) })
-	peerWait := startService(func() error { return n.keepHandoverMark(work) })
-	rebalancing := startService(func() error { return n.queue.Rebalance(work) })
-	verifying := startService(func() error { return n.queue.Verify(work) })
-	keyReload := startService(func() error { return n.reloadKeys(work) })
-	scheduler := startService(func() error { return n.fleet.Run(work) })
-	profiles := startService(n.debug.run)
-	api := startService(func() error {
+	writer := startService("the store's writer", func() error { return n.store.Run(write) })
+	queueLoop := startService("the queue of hash jobs", func() error { return n.queue.Run(work) })
+	retention := startService("the deletion of old jobs", func() error { return n.queue.Retain(work) })
+	blobChecks := startService("the check of blobs", func() error { return n.store.Blobs.WatchBlobs(work, n.cfg.CompareInterval) })
+	taskLoop := startService("the queue of program jobs", func() error { return n.tasks.Run(work) })
+	actions := startService("a bulk action", func() error { return n.browser.Run(work) })
+	indexing := startService("the index of runs", func() error { return n.index.Run(work) })
+	localWorker := startService("the built-in worker", func() error { return n.runLocalWorker(work) })
+	pair := startService("replication", func() error { return n.pair.Run(replicate) })
+	peerWait := startService("the handover mark", func() error { return n.keepHandoverMark(work) })
+	rebalancing := startService("rebalancing", func() error { return n.queue.Rebalance(work) })
+	verifying := startService("verification", func() error { return n.queue.Verify(work) })
+	keyReload := startService("the reload of keys", func() error { return n.reloadKeys(work) })
+	scheduler := startService("the fleet's scheduler", func() error { return n.fleet.Run(work) })
+	profiles := startService("the server of profiles", n.debug.run)
+	api := startService("the API", func() error {
 		listener := n.listener
 		if n.keys != nil {
 			listener = tls.NewListener(listener, n.keys.Server())
@@ -118,8 +119,8 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		return nil
 	})
-	history := startService(func() error { return n.status.Run(work) })
-	notifier := startService(func() error { return n.notify(work) })
+	history := startService("the history", func() error { return n.status.Run(work) })
+	notifier := startService("the notifier of the service manager", func() error { return n.notify(work) })
 	n.log.Info("node runs", "node", n.cfg.Name, "listen", n.Addr(), "gossip", n.GossipAddr(), "data", n.cfg.DataDir, "workers", n.cfg.Cores(), "tls", n.keys != nil, "tokens", n.keys != nil && n.keys.Tokens())
 
 	<-serve.Done()
@@ -131,10 +132,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 	await := func(services ...*service) {
 		for _, p := range services {
-			if !p.wait(drainTimeout) {
-				fail(errors.New("a component did not stop in time"))
-			}
-			fail(p.err())
+			fail(p.await(drainTimeout))
 		}
 	}
 	handover, endHandover := context.WithTimeout(context.WithoutCancel(ctx), handoverTimeout)
@@ -166,7 +164,7 @@ func (n *Node) Run(ctx context.Context) error {
 	stopReplicating()
 	await(pair)
 	if hasSuccessor {
-		await(start(func() error { return n.markHandover(write) }))
+		await(start("the handover", func() error { return n.markHandover(write) }))
 	}
 
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), serverTimeout)
@@ -176,7 +174,7 @@ func (n *Node) Run(ctx context.Context) error {
 	cancel()
 	api.wait(drainTimeout)
 	fail(api.err())
-	start(n.queue.AwaitPulls).wait(drainTimeout)
+	start("the pulls", n.queue.AwaitPulls).wait(drainTimeout)
 	stopWrite()
 	if !writer.wait(drainTimeout) {
 		return errors.Join(append(errs, errors.New("timed out committing the last writes"))...)
@@ -193,12 +191,13 @@ func (n *Node) Run(ctx context.Context) error {
 
 // service is a goroutine and its result.
 type service struct {
+	name   string
 	done   chan struct{}
 	result error // set before done is closed
 }
 
-func start(f func() error) *service {
-	p := &service{done: make(chan struct{})}
+func start(name string, f func() error) *service {
+	p := &service{name: name, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
 		p.result = f()
@@ -216,6 +215,14 @@ func (p *service) wait(d time.Duration) bool {
 	case <-t.C:
 		return false
 	}
+}
+
+// await returns the result of the service, or an error that names it if it does not end within d.
+func (p *service) await(d time.Duration) error {
+	if !p.wait(d) {
+		return fmt.Errorf("%s did not stop within %v", p.name, d)
+	}
+	return p.result
 }
 
 // err returns the result of the service, or nil while running.
@@ -249,6 +256,19 @@ func (n *Node) runLocalWorker(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
+
+	// The calibration cannot be interrupted, and is slow on a busy machine. It uses nothing of the node, so a stop
+	// waits neither for it nor for the worker's threads, which have a low priority.
+	calibrated := make(chan []hashchain.Kernel, 1)
+	go func() { calibrated <- hashchain.Calibrate() }()
+	select {
+	case <-calibrated:
+	case <-ctx.Done():
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+
 	return hashworker.Run(ctx, hashworker.Config{
 		Name: n.cfg.Name, Version: display.Version(Version(), client.Version),
 		Cores: cores, HeartbeatInterval: heartbeat, Nice: true, Log: n.log, Now: n.now,

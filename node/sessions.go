@@ -31,7 +31,7 @@ func (n *Node) storeLogout(l programjobs.Logout) error {
 	ctx, cancel := context.WithTimeout(context.Background(), logoutTimeout)
 	defer cancel()
 
-	write := start(func() error { return n.tasks.Registrar.AddLogout(ctx, l) })
+	write := start("the logout", func() error { return n.tasks.Registrar.AddLogout(ctx, l) })
 	if !write.wait(logoutTimeout) {
 		return context.DeadlineExceeded
 	}

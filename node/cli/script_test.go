@@ -24,6 +24,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/cli/internal/term"
+	"workmanager/node/internal/hooks"
 )
 
 var update = flag.Bool("update", false, "write what came out into the golden files of the scripts")
@@ -39,6 +40,7 @@ func TestMain(m *testing.M) {
 		}
 	}
 	testscript.Main(m, map[string]func(){"workmanager": func() {
+		*hooks.DrainTimeout = time.Minute // on a busy machine, a shutdown may take longer than a node allows
 		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 		context.AfterFunc(ctx, stop)
 		os.Exit(Main(ctx, os.Args, os.Stdin, os.Stdout, os.Stderr))
