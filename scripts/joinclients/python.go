@@ -12,8 +12,8 @@ var python = language{
 	dir:    clientsDir + "/source/python",
 	output: "workmanager.py",
 	modules: []string{
-		"models", "errors", "encoding", "rows", "values", "options", "hangs", "transport", "follow_ups", "timer", "signals", "execution", "runners",
-		"awaiting", "batching", "bulk", "waiting", "watching", "chain", "steps", "deadlocks", "leasing", "renewals", "failures", "texts", "worker",
+		"models", "errors", "encoding", "rows", "values", "options", "hangs", "transport", "follow_ups", "timer", "signals", "chain", "turns", "waits",
+		"execution", "runners", "awaiting", "batching", "bulk", "waiting", "watching", "steps", "deadlocks", "leasing", "renewals", "failures", "texts", "worker",
 		"loop_worker", "handler_process", "nodes", "client", "fake", "__init__",
 	},
 	comment:      "#",
