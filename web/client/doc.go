@@ -113,6 +113,7 @@ package client
 //
 //	step.go         Step; stepwait.go has WaitFor and Sleep, and steprun.go the child jobs
 //	stepattempt.go  coordinates an attempt's calls, and decides when they end it
+//	stepfailure.go  retries a failed step, and decides when its failure is final
 //	stepchain.go    reads and extends the saved steps
 //	plainwait.go    the alarm for handlers that all wait for other jobs in their slots
 //

@@ -4,16 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"runtime/debug"
 
 	"workmanager/jobs"
-	"workmanager/jobs/joberr"
-	"workmanager/jobs/lib/ctxtime"
 	"workmanager/web/api"
 )
 
-// StepError is the failure of a step. It has only the text of the function's error, so that a handler sees the same in
-// every attempt. Test for specific errors inside the function.
+// StepError means that a step has failed in its last try, has returned a [Permanent] error, or was cancelled. It has only
+// the text of the function's error, so that a handler sees the same in every attempt. Test for specific errors inside the
+// function.
 type StepError struct {
 	Name   string // of the step
 	Reason string // the text of the function's error
@@ -22,11 +21,6 @@ type StepError struct {
 // Error returns the step's name and the reason.
 func (e *StepError) Error() string { return fmt.Sprintf("step %q: %s", e.Name, e.Reason) }
 
-// savedFailure is the value of a step that has failed.
-type savedFailure struct {
-	Error string `json:"error"`
-}
-
 // Step calls f and saves its value, or returns the value that an earlier attempt has saved under name. Each attempt runs
 // the handler from the top, so code outside steps runs every time. A name may be used once in an attempt. Steps may run
 // concurrently, and in any order.
@@ -34,37 +28,34 @@ type savedFailure struct {
 // A []byte is saved as it is, and any other value as JSON. The result is always decoded from the saved form. If that is
 // impossible, the job fails without a retry.
 //
-// An error of f, or the end of ctx, gives a [*StepError]. If the attempt then fails or snoozes, the next one repeats the
-// step. But if the handler continues with another Step, Run, WaitFor or Sleep, the failure is final, and later attempts
-// get it too. So cancel the context of concurrent steps when one fails, as errgroup.WithContext does. The errors of
-// [Snooze], [RetryAfter] and [Permanent] are returned unchanged, and are not saved.
+// Each step has the job's retries. If f fails or panics with a try left, the attempt ends, and a later one calls f again.
+// So it does if f returns the error of [Snooze], which uses no try. Step then waits for the running steps, cancels the
+// handler's context, and returns an error that the handler should return. No further step begins, and the handler's result
+// is ignored. The same happens when the worker is stopping, so undo work only in steps.
 //
-// Any other error means that the attempt is over, as when the worker is stopping. The handler should return it. Its
-// context is cancelled, no further step runs, and its result is ignored. So undo work only in steps.
+// The last failure, or a [Permanent] one, is saved, and gives a [*StepError] in this and all later attempts. If the
+// handler returns that, the job fails without a retry, and [Client.Retry] repeats the step. But once the handler begins
+// another Step, Run, WaitFor or Sleep in any goroutine, the failure is final, since that call may be a refund. Then only
+// [Client.Redo] repeats the step.
+//
+// A step whose ctx has ended is cancelled, as errgroup.WithContext does after a StepError. It gives a StepError at once,
+// which is saved, as final, only if the handler begins another call with a context that has not ended. For a timeout that
+// is retried, set the deadline inside f.
+//
+// f may call further steps, with the context that it receives. It cannot wait, and must not block until a step outside it
+// has returned.
 //
 // Steps need Serve, ServeKinds or Work, and the token of the job's owner or an operator. In a test that passes its own
-// Leased to a handler, Step calls f and saves nothing.
+// Leased to a handler, Step calls f once and saves nothing.
 func (j *Leased) Step[T any](ctx context.Context, name string, f func(context.Context) (T, error)) (T, error) {
 	a, key := j.stepAttempt(), "step "+name
-	encoded := func(ctx context.Context) (stepType string, value []byte, _ error) {
-		v, err := f(ctx)
-		if err != nil {
-			return "", nil, err
-		}
-		if value, ok := any(v).([]byte); ok {
-			return stepBytes, value, nil
-		}
-		if value, err = jobs.Marshal(v); err != nil { // a retry would pay for the step again
-			return "", nil, a.abort(Permanent(fmt.Errorf("%s: its value cannot be saved: %w", key, err)))
-		}
-		return stepJSON, value, nil
-	}
+	untyped := func(ctx context.Context) (any, error) { return f(ctx) }
 
 	var result T
 	err := a.call(ctx, key, func() (err error) {
 		step, isSaved := a.chain.outcome(key)
 		if !isSaved {
-			if step, err = a.execute(ctx, key, encoded); err != nil {
+			if step, err = a.execute(ctx, key, untyped); err != nil {
 				return err
 			}
 		}
@@ -86,46 +77,49 @@ func (j *Leased) stepAttempt() *stepAttempt {
 	return a
 }
 
-// execute calls a step's function, and saves its value or its failure.
-func (a *stepAttempt) execute(ctx context.Context, name string, f func(context.Context) (string, []byte, error)) (api.Step, error) {
-	if ctx.Err() != nil { // saved only if the handler acts on it, since a cancelled pool may have thousands of items left
-		a.markFailed(name, context.Cause(ctx))
-		return api.Step{}, newStepError(name, context.Cause(ctx).Error())
+// execute calls a step's function, and saves its value or its last failure.
+func (a *stepAttempt) execute(ctx context.Context, name string, f func(context.Context) (any, error)) (api.Step, error) {
+	if a.stopping.Err() != nil && !a.isInStep(ctx) {
+		return api.Step{}, a.decide(errWorkerStopping)
 	}
-	if a.stopping.Err() != nil && ctx.Value(inStepKey{}) != a {
-		return api.Step{}, a.abort(errWorkerStopping)
+	if ctx.Err() != nil {
+		return api.Step{}, a.cancelStep(name, context.Cause(ctx))
 	}
 
-	hasReturned := false
-	defer func() {
-		if !hasReturned { // the handler may recover, and act on it
-			a.markFailed(name, errors.New("panic"))
-		}
-	}()
-	stepType, value, err := f(context.WithValue(ctx, inStepKey{}, a))
-	hasReturned = true
-
-	if err == nil {
-		step, err := a.chain.save(name, stepType, value)
-		return step, a.abort(err)
-	}
-	if choosesRetry(err) || isLocalFault(err) || a.handlerCtx.Err() != nil {
+	v, err := a.callFunction(ctx, name, f)
+	if err := a.unwinding(name); err != nil {
 		return api.Step{}, err
 	}
+	if err != nil {
+		return a.fail(ctx, name, err)
+	}
 
-	if isChildStopped(err) {
-		_ = ctxtime.Sleep(a.stopping, stopWindow) // the worker may not have seen its own signal yet
+	stepType := stepBytes
+	value, isBytes := v.([]byte)
+	if !isBytes {
+		stepType = stepJSON
+		if value, err = jobs.Marshal(v); err != nil { // a retry would pay for the step again
+			return api.Step{}, a.decide(Permanent(fmt.Errorf("%s: its value cannot be saved: %w", name, err)))
+		}
 	}
-	if a.stopping.Err() != nil { // the stop may be the cause, so the handler must not act on it
-		return api.Step{}, a.abort(errWorkerStopping)
-	}
-	step, err := a.saveFailure(name, err)
+	step, err := a.chain.save(name, stepType, value)
 	return step, a.abort(err)
 }
 
-func (a *stepAttempt) saveFailure(name string, cause error) (api.Step, error) {
-	value, _ := jobs.Marshal(savedFailure{Error: joberr.RemoveMiddle(cause.Error())}) // never fails
-	return a.chain.save(name, stepFailed, value)
+// callFunction calls a step's function, and turns a panic into its error.
+func (a *stepAttempt) callFunction(ctx context.Context, name string, f func(context.Context) (any, error)) (_ any, err error) {
+	hasReturned := false
+	defer func() {
+		if v := recover(); v != nil {
+			err = panicError{&Failed{Reason: fmt.Sprintf("panic: %v", v), Stderr: debug.Stack()}}
+		} else if !hasReturned { // the handler may continue in another goroutine
+			_ = a.cancelStep(name, errors.New("the step called runtime.Goexit"))
+		}
+	}()
+
+	v, err := f(context.WithValue(ctx, stepKey{a}, name))
+	hasReturned = true
+	return v, err
 }
 
 // result returns a saved step's value, or its failure.
@@ -136,8 +130,9 @@ func (a *stepAttempt) result[T any](step api.Step) (result T, _ error) {
 		if err := a.chain.decode(step, &failure); err != nil {
 			return result, a.abort(err)
 		}
-		a.markFailed(step.Name, nil)
-		return result, newStepError(step.Name, failure.Error)
+		err := &StepError{Name: bareName(step.Name), Reason: failure.Error}
+		a.addFailure(step.Name, pendingFailure{err: err})
+		return result, err
 	case stepBytes:
 		value, err := a.chain.value(step)
 		result, ok := any(value).(T)
@@ -149,8 +144,4 @@ func (a *stepAttempt) result[T any](step api.Step) (result T, _ error) {
 
 	err := a.chain.decode(step, &result)
 	return result, a.abort(err)
-}
-
-func newStepError(key, reason string) error {
-	return &StepError{Name: strings.TrimPrefix(key, "step "), Reason: reason}
 }

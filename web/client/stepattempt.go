@@ -16,11 +16,9 @@ import (
 	"time"
 
 	"workmanager/jobs"
-	"workmanager/jobs/lib/ctxtime"
 )
 
-// quietTime is how long no step must have run before a wait suspends the job. It is also the time that a handler has to
-// give up after a failure, before its next call makes that failure final.
+// quietTime is how long no step must have run before a wait suspends the job.
 const quietTime = 50 * time.Millisecond
 
 // These outcomes end an attempt without using a retry.
@@ -42,33 +40,39 @@ type stepWorker struct {
 // for concurrent use.
 type stepAttempt struct {
 	*stepWorker
-	chain  stepChain
-	number int // Leased.Attempt
+	chain       stepChain
+	number      int // Leased.Attempt
+	retriesLeft int // the job's
 
 	// handlerCtx ends with the attempt, and before that once the outcome is decided and no call is running.
 	handlerCtx context.Context
 	unwind     context.CancelCauseFunc
 
-	mu      sync.Mutex // guards the rest
-	names   map[string]bool
-	running int // the calls in progress, except those that wait
-	// failures has the names whose failure the handler has not acted on. The error is nil once the failure is saved.
-	failures   map[string]error
+	mu         sync.Mutex      // guards the rest
+	names      map[string]bool // of the calls so far; true while one is running
+	running    int             // the calls in progress, except those that wait
+	failures   map[string]pendingFailure
+	causes     map[string]error // the errors of the functions of failed steps
+	unwound    map[string]bool  // the steps in which a call has returned the attempt's end; "" stands for all
 	waits      map[string]pendingWait
 	quiet      *time.Timer // suspends the job; nil while a call is running
 	outcome    error       // if not nil, it replaces the handler's outcome
 	isClosed   bool        // the handler has returned
+	hasLogged  bool        // see awaitCalls
 	plainWaits int         // the calls of Client.Job that are waiting
 }
 
 type (
-	attemptKey struct{} // of the *stepAttempt in a handler's context
-	inStepKey  struct{} // of the *stepAttempt in the context of a step's function
+	attemptKey struct{}                       // of the *stepAttempt in a handler's context
+	stepKey    struct{ attempt *stepAttempt } // of a step's name in the context of its function
 )
 
 // newAttempt returns the state for a job's attempt, which lasts as long as ctx.
 func (w *stepWorker) newAttempt(ctx context.Context, job *Leased) *stepAttempt {
 	a := &stepAttempt{stepWorker: w, number: job.Attempt, chain: stepChain{client: w.client, log: w.log, job: job.ID, attempt: ctx}}
+	if job.RetriesLeft != nil {
+		a.retriesLeft = *job.RetriesLeft
+	}
 	a.handlerCtx, a.unwind = context.WithCancelCause(context.WithValue(ctx, attemptKey{}, a))
 	return a
 }
@@ -78,7 +82,7 @@ func (a *stepAttempt) runHandler(handle func(context.Context) (*spool, error)) (
 	defer a.unwind(nil)
 	defer func() {
 		hasFailed := output == nil
-		outcome := a.close(hasFailed)
+		outcome := a.close(hasFailed, err)
 		if outcome == nil {
 			return
 		}
@@ -89,23 +93,17 @@ func (a *stepAttempt) runHandler(handle func(context.Context) (*spool, error)) (
 		output, err = nil, outcome
 	}()
 
-	output, err = handle(a.handlerCtx)
-	if failure, ok := errors.AsType[*StepError](err); ok && a.chain.isFinal("step "+failure.Name) {
-		err = fmt.Errorf("%w; a later call has made this final, so rename the step to run it again", err)
-	}
-	return output, err
+	return handle(a.handlerCtx)
 }
 
-// close lets no further call begin. It returns the outcome that replaces the handler's, or nil.
-func (a *stepAttempt) close(hasFailed bool) error {
+// close lets no further call begin, and returns the attempt's error. err is the handler's, which is nil after a panic.
+func (a *stepAttempt) close(hasFailed bool, err error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.isClosed = true
 	isUnfinished := hasFailed || a.outcome != nil
 	if isUnfinished && a.running > 0 { // the next attempt needs the values of the running steps
-		a.mu.Unlock()
-		<-a.handlerCtx.Done()
-		a.mu.Lock()
+		a.awaitCalls(a.handlerCtx)
 	}
 
 	// No call is running in the cases that make a request, so the lock blocks none.
@@ -114,10 +112,43 @@ func (a *stepAttempt) close(hasFailed bool) error {
 		return nil
 	case a.outcome == errSuspended:
 		return outcomeOf(a.suspend())
-	case a.outcome == nil && hasFailed && len(a.failures) > 0:
-		return outcomeOf(a.chain.void(slices.Sorted(maps.Keys(a.failures))))
+	case a.outcome != nil, !hasFailed, a.names == nil:
+		return a.outcome
 	}
-	return a.outcome
+
+	err = a.jobError(err)
+	isRetried := a.retriesLeft > 0 && !IsSnooze(err) && !errors.Is(err, ErrFinal)
+	if isRetried { // the job's next attempt gets the same failures
+		return err
+	}
+	return cmp.Or(outcomeOf(a.chain.void(a.failures)), err)
+}
+
+// awaitCalls blocks until the running calls have ended the attempt, or ctx is done. After a minute, it logs once which
+// calls those are. a.mu is held, but released meanwhile.
+func (a *stepAttempt) awaitCalls(ctx context.Context) {
+	alarm := time.AfterFunc(time.Minute, a.logRunningCalls)
+	defer alarm.Stop()
+
+	a.mu.Unlock()
+	defer a.mu.Lock()
+	select {
+	case <-a.handlerCtx.Done():
+	case <-ctx.Done():
+	}
+}
+
+func (a *stepAttempt) logRunningCalls() {
+	a.mu.Lock()
+	running, hasLogged := maps.Clone(a.names), a.hasLogged
+	a.hasLogged = true
+	a.mu.Unlock()
+
+	maps.DeleteFunc(running, func(_ string, isRunning bool) bool { return !isRunning })
+	if !hasLogged {
+		const message = "running steps have kept an attempt from ending for a minute; a step that needs a wait's result or a failed step never ends"
+		a.log.Error(message, "job", a.chain.job, "running", slices.Sorted(maps.Keys(running)))
+	}
 }
 
 // outcomeOf returns the outcome of an attempt that cannot continue after err. It returns nil for nil.
@@ -127,26 +158,32 @@ func outcomeOf(err error) error {
 		return err
 	case jobs.CodeOf(err) == jobs.CodeParentEnded:
 		return errJobEnded
-	case isMissingRoute(err):
-		err = ErrOldNode
 	case jobs.CodeOf(err) == jobs.CodeNotFound:
 		err = fmt.Errorf("%w; steps need the token of the job's owner or of an operator, and do not work under --serves", err)
 	}
 	return Permanent(fmt.Errorf("cannot use the job's steps: %w", err))
 }
 
-// abort decides the attempt's outcome after err, unless it is decided already, and returns the outcome. It does nothing
-// if err is nil.
+// abort ends the attempt after an error of the client or of a request, and returns the outcome. It does nothing if err is
+// nil.
 func (a *stepAttempt) abort(err error) error {
 	if err == nil {
 		return nil
 	}
+	return a.decide(outcomeOf(err))
+}
+
+// decide sets the attempt's outcome, unless it has one, and returns it. A plain stop yields to any other outcome, so that
+// the nodes can count a failure during it.
+func (a *stepAttempt) decide(outcome error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if cause := context.Cause(a.chain.attempt); cause != nil {
 		return cause
 	}
-	a.outcome = cmp.Or(a.outcome, outcomeOf(err))
+	if a.outcome == nil || a.outcome == errWorkerStopping {
+		a.outcome = outcome
+	}
 	return a.outcome
 }
 
@@ -160,26 +197,15 @@ func (a *stepAttempt) call(ctx context.Context, name string, f func() error) err
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	_, isWaiting := a.waits[name]
-	mayEndAttempt := isWaiting || a.outcome != nil
-	if !mayEndAttempt || a.isInStep(ctx) {
+	if a.endCause() != nil && a.isInStep(ctx) { // the enclosing step is one of the other calls
+		a.unwound[a.enclosingStep(ctx)] = true
+		return a.endCause()
+	}
+	if _, isWaiting := a.waits[name]; !isWaiting && a.outcome == nil {
 		return err
 	}
 
-	if isWaiting {
-		alarm := time.AfterFunc(time.Minute, func() {
-			a.log.Error("a step has blocked a wait for a minute; a step that needs its result never ends", "job", a.chain.job, "wait", name)
-		})
-		defer alarm.Stop()
-	}
-
-	a.mu.Unlock()
-	select {
-	case <-a.handlerCtx.Done():
-	case <-ctx.Done():
-	}
-	a.mu.Lock()
-
+	a.awaitCalls(ctx)
 	if a.outcome == nil {
 		delete(a.waits, name)
 	}
@@ -189,19 +215,23 @@ func (a *stepAttempt) call(ctx context.Context, name string, f func() error) err
 // whileRunning calls f if the attempt may continue, and counts it as running.
 func (a *stepAttempt) whileRunning(ctx context.Context, name string, f func() error) error {
 	isRepeat := a.enter(name)
-	defer a.leave()
+	defer a.leave(name)
 
 	if err := a.interruption(ctx); err != nil {
 		return err
 	}
 	if isRepeat {
-		return a.abort(Permanent(fmt.Errorf(`%s: the name is used twice; in a loop, add the index, as in fmt.Sprint("page ", i)`, name)))
+		const hint = `in a loop, add the item's own ID, as in "invoice "+invoice.ID`
+		return a.decide(Permanent(fmt.Errorf("%s: the name is used twice; %s", name, hint)))
 	}
 	if err := cmp.Or(jobs.CheckStepName("query", name), a.chain.load()); err != nil {
 		return a.abort(err)
 	}
-	if err := a.actOnFailures(ctx); err != nil {
-		return err
+
+	if ctx.Err() == nil { // a cancelled call does no work, so it compensates for nothing
+		if err := a.finalizeFailures(); err != nil {
+			return a.abort(err)
+		}
 	}
 	return f()
 }
@@ -211,22 +241,25 @@ func (a *stepAttempt) enter(name string) (isRepeat bool) {
 	defer a.mu.Unlock()
 	if a.names == nil {
 		a.names = map[string]bool{}
-		a.failures = map[string]error{}
+		a.failures = map[string]pendingFailure{}
+		a.causes = map[string]error{}
+		a.unwound = map[string]bool{}
 		a.waits = map[string]pendingWait{}
 	}
 	a.running++
 	a.quiet = nil
 
-	isRepeat = a.names[name]
+	_, isRepeat = a.names[name]
 	a.names[name] = true
 	return isRepeat
 }
 
 // leave ends a running call. After the last one, it unwinds the handler or starts the timer that suspends the job.
-func (a *stepAttempt) leave() {
+func (a *stepAttempt) leave(name string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.running--
+	a.names[name] = false
 
 	switch {
 	case a.running > 0:
@@ -246,66 +279,49 @@ func (a *stepAttempt) leave() {
 	}
 }
 
+// endCause returns why the attempt is ending, or nil. a.mu is held.
+func (a *stepAttempt) endCause() error { return cmp.Or(a.outcome, context.Cause(a.handlerCtx)) }
+
 // interruption returns why a call may not begin, or nil. A running step may finish, including the steps inside it.
 func (a *stepAttempt) interruption(ctx context.Context) error {
 	a.mu.Lock()
-	defer a.mu.Unlock()
-	err := cmp.Or(a.outcome, context.Cause(a.handlerCtx))
+	err := a.endCause()
 	if err == nil && a.isClosed {
 		err = context.Canceled
 	}
+	a.mu.Unlock()
+
 	if err != nil && a.handlerCtx.Err() == nil && a.isInStep(ctx) {
-		return nil
+		return a.unwinding(a.enclosingStep(ctx))
 	}
 	return err
+}
+
+// unwinding returns the attempt's end if a call inside a step has returned that. Whatever the step's function does next
+// may be a fallback for a failure that is not saved, so it begins no call, and its result is ignored. The name "" stands
+// for any step.
+func (a *stepAttempt) unwinding(name string) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	mayBeUnwound := name == "" && len(a.unwound) > 0
+	if mayBeUnwound || a.unwound[name] || a.unwound[""] {
+		return a.endCause()
+	}
+	return nil
+}
+
+// enclosingStep returns the name of the step whose function has received ctx, or "".
+func (a *stepAttempt) enclosingStep(ctx context.Context) string {
+	name, _ := ctx.Value(stepKey{a}).(string)
+	return name
 }
 
 // isInStep reports whether the caller is a step's function. The stack shows one that passes on the handler's context
 // instead of its own, and would otherwise wait for itself for ever.
 func (a *stepAttempt) isInStep(ctx context.Context) bool {
-	if ctx.Value(inStepKey{}) == a {
+	if a.enclosingStep(ctx) != "" {
 		return true
 	}
-	method := runtime.FuncForPC(reflect.ValueOf((*stepAttempt).execute).Pointer())
+	method := runtime.FuncForPC(reflect.ValueOf((*stepAttempt).callFunction).Pointer())
 	return bytes.Contains(debug.Stack(), []byte(method.Name()+"("))
-}
-
-// markFailed notes that the handler gets a failure. unsaved is the cause, if the failure has not been saved.
-func (a *stepAttempt) markFailed(name string, unsaved error) {
-	if a.chain.isFinal(name) {
-		return
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.failures[name] = unsaved
-}
-
-// actOnFailures makes the failures so far final, since a new call may depend on them. A pool's next item depends on
-// none, so it first pauses to see whether the handler cancels the call or returns.
-func (a *stepAttempt) actOnFailures(ctx context.Context) error {
-	a.mu.Lock()
-	failures := maps.Clone(a.failures)
-	a.mu.Unlock()
-	if len(failures) == 0 || ctxtime.Sleep(ctx, quietTime) != nil {
-		return nil
-	}
-	if err := a.interruption(ctx); err != nil {
-		return err
-	}
-
-	for name, unsaved := range failures {
-		if unsaved != nil {
-			if _, err := a.saveFailure(name, unsaved); err != nil {
-				return a.abort(err)
-			}
-		}
-		if err := a.chain.markFinal(name); err != nil {
-			return a.abort(err)
-		}
-
-		a.mu.Lock()
-		delete(a.failures, name)
-		a.mu.Unlock()
-	}
-	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,13 +24,16 @@ import (
 const (
 	stepJSON     = "json"
 	stepBytes    = "bytes"
-	stepFailed   = "failed"   // a savedFailure
+	stepFailed   = "failed"   // a savedFailure, or a try; see saveTry
 	stepChildren = "children" // a list of savedChild
-	stepRetry    = "retry"    // a list of the names whose outcomes are void
+	stepRetry    = "retry"    // a list of the names whose outcomes are void, even if they were final
 
 	// stepStarted has four meanings; see saveDeadline, saveInputHash, markFinal and markChildrenRetried.
 	stepStarted = "started"
 )
+
+// tryPrefix begins the name of a try.
+const tryPrefix = "try "
 
 // maxHeldValue is the size of the largest saved value that stays in memory.
 const maxHeldValue = 32 << 10
@@ -49,6 +53,7 @@ type stepChain struct {
 	started  map[string]api.Step // the first stepStarted of each name
 	voided   map[string]bool     // the names that a stepRetry has listed since their last step
 	final    map[string]bool     // the names whose failure a handler has acted on
+	tries    map[string][]int    // the attempts in which each step has failed with a try left
 }
 
 // load reads the chain. Later calls return the result of the first.
@@ -58,6 +63,7 @@ func (c *stepChain) load() error {
 	if c.outcomes == nil {
 		c.outcomes, c.started = map[string]api.Step{}, map[string]api.Step{}
 		c.final, c.voided = map[string]bool{}, map[string]bool{}
+		c.tries = map[string][]int{}
 		c.loadErr = c.readOn()
 	}
 	return c.loadErr
@@ -143,6 +149,49 @@ func (c *stepChain) saveInputHash(name string, hash []byte) (key string, _ error
 	return step.ID, err
 }
 
+// saveFailure stores a step's failure, as save does.
+func (c *stepChain) saveFailure(name string, failure *savedFailure) (api.Step, error) {
+	value, _ := jobs.Marshal(failure) // never fails
+	return c.save(name, stepFailed, value)
+}
+
+// saveTry records a failure after which a step runs again. The error is in the name, which the job's page shows.
+func (c *stepChain) saveTry(name string, attempt int, cause error) (err error) {
+	shown := strings.ToValidUTF8(tryPrefix+bareName(name)+": "+cause.Error(), "\uFFFD")
+	value, _ := jobs.Marshal([]any{name, attempt}) // never fails
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for !slices.Contains(c.tries[name], attempt) && err == nil {
+		err = c.tryAppend(jobs.Truncate(shown, jobs.MaxNameBytes), stepFailed, value)
+	}
+	return err
+}
+
+// countTries returns the number of attempts in which a step has failed. Its name may be random, so it also gets the tries
+// of the unfinished steps that are not among the keys of called.
+func (c *stepChain) countTries(name string, called map[string]bool) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var attempts []int
+	for other, tries := range c.tries {
+		_, isCalled := called[other]
+		_, isFinished := c.outcomes[other]
+		if other == name || !isCalled && !isFinished {
+			attempts = append(attempts, tries...)
+		}
+	}
+
+	slices.Sort(attempts)
+	return len(slices.Compact(attempts))
+}
+
+// hasFailure reports whether a call that has returned an error has saved it.
+func (c *stepChain) hasFailure(name string) bool {
+	step, _ := c.outcome(name)
+	return mayHaveFailed(step)
+}
+
 // isFinal reports whether a handler has acted on the failure with a name.
 func (c *stepChain) isFinal(name string) bool {
 	c.mu.Lock()
@@ -165,10 +214,19 @@ func (c *stepChain) markFinal(name string) error {
 	return nil
 }
 
-// void discards the failures with the given names unless they are final, so that the next attempt repeats their calls.
-func (c *stepChain) void(names []string) error {
+// void discards the failures that are not final, so that a later attempt repeats their calls. Of the runs, it discards only
+// those in pending.
+func (c *stepChain) void(pending map[string]pendingFailure) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	var names []string
+	for name, step := range c.outcomes {
+		if _, isPending := pending[name]; isPending || step.Type == stepFailed {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+
 	for {
 		names = slices.DeleteFunc(names, func(name string) bool { return c.final[name] || !mayHaveFailed(c.outcomes[name]) })
 		if len(names) == 0 {
@@ -263,8 +321,16 @@ func (c *stepChain) apply(step api.Step) error {
 		err := c.decode(step, &names)
 		for _, name := range names {
 			delete(c.outcomes, name)
+			delete(c.final, name)
+			delete(c.tries, name)
 			c.voided[name] = true
 		}
+		return err
+	case strings.HasPrefix(step.Name, tryPrefix):
+		var name string
+		var attempt int
+		err := c.decode(step, &[]any{&name, &attempt})
+		c.tries[name] = append(c.tries[name], attempt)
 		return err
 	case step.Type == stepStarted:
 		c.final[step.Name] = hasOutcome

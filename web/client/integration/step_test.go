@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -58,6 +59,14 @@ func (s *stepTest) steps(id jobs.ID) []api.Step {
 	var page api.StepList
 	jobstest.Check(s.T, json.NewDecoder(resp.Body).Decode(&page))
 	return page.Steps
+}
+
+// links returns the name, type and value of each step on the first page.
+func (s *stepTest) links(id jobs.ID) (links []string) {
+	for _, step := range s.steps(id) {
+		links = append(links, fmt.Sprintf("%s, %s, %s", step.Name, step.Type, step.Value))
+	}
+	return links
 }
 
 // serve serves the kind k with one slot.
@@ -116,16 +125,6 @@ func (s *stepTest) step(ctx context.Context, job client.Leased, name string, d t
 	})
 }
 
-// flakyStep runs a step that fails the first time.
-func (s *stepTest) flakyStep(ctx context.Context, job client.Leased, name string) (string, error) {
-	return job.Step(ctx, name, func(context.Context) (string, error) {
-		if s.record(name) == 1 {
-			return "", errFlaky
-		}
-		return name, nil
-	})
-}
-
 func (s *stepTest) want(got, want, wantCalls string) {
 	s.Helper()
 	s.mu.Lock()
@@ -154,7 +153,7 @@ func TestStep_retryRepeatsOnlyTheFailedStep(t *testing.T) {
 						if err := job.Sleep(ctx, "plan", time.Second); err != nil { // waits have their own names
 							return nil, err
 						}
-						draft, err := s.flakyStep(ctx, job, "draft")
+						draft, err := s.failingStep(ctx, job, "draft", 1)
 						return plan + draft, err
 					}))
 				})
@@ -199,7 +198,7 @@ func TestStep_misuseFailsTheJobWithoutARetry(t *testing.T) {
 		}, "step a: its value cannot be decoded: json: "},
 		"a repeated name": {func(ctx context.Context, job client.Leased) error {
 			return cmp.Or(errorOf(job.Step(ctx, "a", one)), errorOf(job.Step(ctx, "a", one)))
-		}, "step a: the name is used twice"},
+		}, "step a: the name is used twice; in a loop, add the item's own ID"},
 		"a long name": {func(ctx context.Context, job client.Leased) error {
 			return errorOf(job.Step(ctx, strings.Repeat("a", 300), func(context.Context) (int, error) { panic("paid") }))
 		}, "at most 255"},
@@ -243,9 +242,11 @@ func TestStep_misuseFailsTheJobWithoutARetry(t *testing.T) {
 	}
 }
 
-// post saves a step as another attempt would.
-func (s *stepTest) post(id jobs.ID, name, value string) {
-	query := url.Values{"name": {name}, "type": {"json"}}
+// post saves a step as another attempt would. link has the form that links returns.
+func (s *stepTest) post(id jobs.ID, link string) {
+	parts := strings.SplitN(link, ", ", 3)
+	name, value := parts[0], parts[2]
+	query := url.Values{"name": {name}, "type": {parts[1]}}
 	if steps := s.steps(id); len(steps) > 0 {
 		query.Set("after", steps[len(steps)-1].ID)
 	}
@@ -261,7 +262,7 @@ func TestStep_takesTheValueOfAnAttemptThatCameFirst(t *testing.T) {
 		got := s.run(func(ctx context.Context, _ string, job client.Leased) (any, error) {
 			mine := func(other string) func(context.Context) (string, error) {
 				return func(context.Context) (string, error) {
-					s.post(job.ID, "step "+other, `"zombie"`)
+					s.post(job.ID, "step "+other+`, json, "zombie"`)
 					return "mine", nil
 				}
 			}
@@ -288,54 +289,16 @@ func TestStep_valueCountsAfterTheAttemptHasTimedOut(t *testing.T) {
 	})
 }
 
-func TestStep_refundedOrderNeverShips(t *testing.T) {
-	t.Parallel()
-	for _, fault := range []string{"after the refund", "before the replayed refund", "a recovered panic"} {
-		t.Run(fault, func(t *testing.T) {
-			withSteps(t, func(s *stepTest) {
-				ship := func(ctx context.Context, job client.Leased) (err error) {
-					defer func() {
-						if recover() != nil {
-							err = errFlaky
-						}
-					}()
-					return errorOf(job.Step(ctx, "ship", func(context.Context) (bool, error) {
-						switch {
-						case s.record("ship") > 1:
-							return true, nil
-						case fault == "a recovered panic":
-							panic(errFlaky)
-						}
-						return false, errFlaky
-					}))
-				}
-
-				got := s.run(func(ctx context.Context, _ string, job client.Leased) (any, error) {
-					if ship(ctx, job) == nil {
-						return "shipped", nil
-					}
-					if job.Attempt == 2 && fault == "before the replayed refund" {
-						return nil, errFlaky
-					}
-					refund, err := s.step(ctx, job, "refund", 0)
-					if job.Attempt < 3 {
-						return nil, errFlaky
-					}
-					return refund, err
-				})
-				s.want(got, `"refund"`, "ship refund")
-			})
-		})
-	}
-}
-
 // The refund's function runs, but a snooze keeps its step from being saved.
 func TestStep_failureIsFinalBeforeTheNextStepRuns(t *testing.T) {
 	withSteps(t, func(s *stepTest) {
 		got := s.run(func(ctx context.Context, _ string, job client.Leased) (any, error) {
-			shipped, err := s.flakyStep(ctx, job, "ship")
-			if err == nil || job.Attempt == 2 {
-				return shipped, err
+			shipped, err := s.declinedStep(ctx, job, "ship", 1)
+			if err == nil {
+				return shipped, nil
+			}
+			if job.Attempt == 2 { // voids the failures that are not final
+				return nil, client.Snooze(time.Second)
 			}
 			return job.Step(ctx, "refund", func(context.Context) (string, error) {
 				if s.record("refund") == 1 {
@@ -377,38 +340,6 @@ func TestStep_draftThatTimedOutIsNeverPublished(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestStep_failureInAPoolIsRepeated(t *testing.T) {
-	withSteps(t, func(s *stepTest) {
-		s.serve(func(ctx context.Context, _ string, job client.Leased) (any, error) {
-			ctx, cancel := context.WithCancelCause(ctx)
-			defer cancel(nil)
-			_, err := s.flakyStep(ctx, job, "a")
-			if err != nil {
-				time.AfterFunc(time.Millisecond, func() { cancel(err) }) // the pool's next item comes first
-			}
-			for _, name := range []string{"b", "c"} {
-				err = cmp.Or(err, errorOf(s.step(ctx, job, name, 0)))
-			}
-			return "done", err
-		})
-		id := s.submit()
-		s.want(s.result(id), `"done"`, "a a b c")
-		if steps := s.steps(id); len(steps) != 5 {
-			s.Errorf("got the steps %v, want none for the cancelled items", steps)
-		}
-	})
-}
-
-func TestStep_choiceOfTheRetryIsNotSaved(t *testing.T) {
-	withSteps(t, func(s *stepTest) {
-		results := []error{client.Snooze(time.Second), client.RetryAfter(errFlaky, time.Second), client.Permanent(errFlaky)}
-		got := s.run(func(ctx context.Context, _ string, job client.Leased) (any, error) {
-			return job.Step(ctx, "a", func(context.Context) (any, error) { return nil, results[s.record("a")-1] })
-		})
-		s.want(got, "failed after 2: flaky", "a a a")
-	})
 }
 
 func TestStep_failingAttemptLetsRunningStepsFinish(t *testing.T) {
@@ -497,15 +428,35 @@ func TestStep_outlastsAnOutage(t *testing.T) {
 	})
 }
 
-func TestStep_atANodeWithoutTheRouteFailsTheJob(t *testing.T) {
-	withSteps(t, func(s *stepTest) {
-		s.intercept("/steps", func(r *http.Request) error {
-			r.URL.Path += "-unknown"
-			return nil
+func TestSteps_outlastTheRefusalsOfAProxy(t *testing.T) {
+	t.Parallel()
+	for _, status := range []int{http.StatusNotFound, http.StatusForbidden} {
+		t.Run(fmt.Sprint(status), func(t *testing.T) {
+			withSteps(t, func(s *stepTest) {
+				var firstAt sync.Map // the time of the first request, by method and path
+				next := s.c.HTTP.Transport
+				isOfSteps := regexp.MustCompile(`/(steps|answer|waits|batch|watch)|/output$`).MatchString
+				worker := &client.Client{URLs: s.c.URLs, HTTP: &http.Client{Transport: roundTripFunc(func(r *http.Request) (*http.Response, error) {
+					first, _ := firstAt.LoadOrStore(r.Method+r.URL.Path, time.Now())
+					if isOfSteps(r.URL.Path) && time.Since(first.(time.Time)) < 3*time.Second {
+						return &http.Response{StatusCode: status, Body: http.NoBody, Request: r}, nil
+					}
+					return next.RoundTrip(r)
+				})}}
+				s.Cleanup(worker.Close)
+
+				startServe(s.T, worker, client.ServeOptions{Log: slog.New(slog.DiscardHandler)}, client.JSONHandler(func(ctx context.Context, input string, job client.Leased) (any, error) {
+					if input != "" {
+						return input, nil
+					}
+					plan, _ := s.step(ctx, job, "plan", 0)
+					parts, _ := job.Run[string](ctx, "parts", "k", []string{plan, "b"}, client.ChildOptions{})
+					return parts, job.Sleep(ctx, "pause", 10*time.Second)
+				}))
+				s.want(s.result(submitToK(s.T, s.c, client.Task{Retries: -1})), `["plan","b"]`, "plan")
+			})
 		})
-		got := s.run(func(ctx context.Context, _ string, job client.Leased) (any, error) { return s.step(ctx, job, "a", 0) })
-		s.want(got, "failed after 1: cannot use the job's steps: "+client.ErrOldNode.Error(), "")
-	})
+	}
 }
 
 func TestStep_ofAJobThatTheTokenCannotSeeFailsIt(t *testing.T) {

@@ -3,8 +3,6 @@ package integration
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -17,7 +15,6 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/node"
-	"workmanager/web/api"
 	"workmanager/web/client"
 )
 
@@ -195,29 +192,15 @@ func TestRun_failedChildFailsTheParentUntilItsRetry(t *testing.T) {
 	})
 }
 
-func TestRun_failureThatTheHandlerActsOnIsFinal(t *testing.T) {
-	withSteps(t, func(s *stepTest) {
-		got := s.run(func(ctx context.Context, input string, job client.Leased) (any, error) {
-			parts, err := s.runFlakyChildren(ctx, input, job)
-			failed, ok := errors.AsType[*client.ChildError](err)
-			if !ok {
-				return input, err
-			}
-			_, err = s.flakyStep(ctx, job, "report")
-			return []any{parts, jobs.CodeOf(failed.Errs[0]), failed.Errs[1]}, err
-		})
-		s.want(got, `[["","good"],"failed",null]`, "bad good report report")
-	})
-}
-
 // Any client may run the next attempt, so all store the same.
 func TestSteps_storedForm(t *testing.T) {
 	withSteps(t, func(s *stepTest) {
 		s.serve(func(ctx context.Context, _ string, job client.Leased) (any, error) {
-			if _, err := s.flakyStep(ctx, job, "a"); err != nil {
-				return nil, err
+			_, _ = s.failingStep(ctx, job, "tried", 1)
+			if _, err := s.declinedStep(ctx, job, "a", 1); err != nil {
+				return nil, client.Snooze(0)
 			}
-			_, _ = s.flakyStep(ctx, job, "final")
+			_, _ = s.declinedStep(ctx, job, "final", 1)
 			_, _ = job.Step(ctx, "b", func(context.Context) ([]byte, error) { return []byte("raw"), nil })
 			texts, _ := job.Run[string](ctx, "c", "text", []int{1}, client.ChildOptions{})
 			return texts, job.Sleep(ctx, "d", time.Until(time.Unix(946_700_000, 500e6)))
@@ -230,16 +213,10 @@ func TestSteps_storedForm(t *testing.T) {
 		jobstest.Check(s, child.Lease.Complete(s.Context(), client.Bytes([]byte("plain")), nil))
 		time.Sleep(time.Second)
 
-		resp := jobstest.Must(s.c.HTTP.Get(s.c.URLs[0] + "/v1/jobs/" + id.String() + "/steps"))
-		defer resp.Body.Close()
-		var page api.StepList
-		jobstest.Check(s, json.NewDecoder(resp.Body).Decode(&page))
-		var got []string
-		for _, step := range page.Steps {
-			got = append(got, fmt.Sprintf("%s, %s, %s", step.Name, step.Type, step.Value))
-		}
-
+		got := s.links(id)
 		want := []string{
+			`try tried: flaky, failed, ["step tried",1]`,
+			`step tried, json, "tried"`,
 			`step a, failed, {"error":"flaky"}`,
 			`retry, retry, ["step a"]`,
 			`step a, json, "a"`,
@@ -254,26 +231,7 @@ func TestSteps_storedForm(t *testing.T) {
 			s.Errorf("got the child %s and the steps\n%s", child.Name, strings.Join(got, "\n"))
 		}
 		jobstest.Check(s, s.c.Answer(s.Context(), id, "d", true))
-		s.want(s.result(id), `["plain"]`, "a a final")
-	})
-}
-
-func TestWaitFor_logsWhenAStepBlocksIt(t *testing.T) {
-	withSteps(t, func(s *stepTest) {
-		s.serve(func(ctx context.Context, input string, job client.Leased) (any, error) {
-			var steps sync.WaitGroup
-			defer steps.Wait()
-			steps.Go(func() { _, _ = s.step(ctx, job, "slow", jobstest.Must(time.ParseDuration(input))) })
-			return nil, job.Sleep(ctx, "pause", 2*time.Minute)
-		})
-
-		for duration, want := range map[string]int{"50s": 0, "70s": 1} {
-			logged := len(s.log.String())
-			s.result(submitToK(s.T, s.c, client.Task{Input: client.JSON(duration)}))
-			if log := s.log.String()[logged:]; strings.Count(log, `wait="wait pause"`) != want {
-				s.Errorf("beside a step of %s, got the log %q, want %d errors that name the wait", duration, log, want)
-			}
-		}
+		s.want(s.result(id), `["plain"]`, "tried tried a a final")
 	})
 }
 
@@ -290,16 +248,6 @@ func TestRun_errorOfACancelledChildSaysHowToRecover(t *testing.T) {
 		if got := s.result(id); !strings.Contains(got, "rename the run") {
 			s.Errorf("got %s, want the advice to rename the run", got)
 		}
-	})
-}
-
-func TestStep_errorOfAFinalFailureSaysHowToRecover(t *testing.T) {
-	withSteps(t, func(s *stepTest) {
-		got := s.run(func(ctx context.Context, _ string, job client.Leased) (any, error) {
-			defer func() { _, _ = s.step(ctx, job, "clean", 0) }()
-			return s.flakyStep(ctx, job, "call")
-		})
-		s.want(got, `failed after 4: step "call": flaky; a later call has made this final, so rename the step to run it again`, "call clean")
 	})
 }
 
