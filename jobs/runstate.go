@@ -26,6 +26,7 @@ type RunState struct {
 
 	Stopped  []Try `json:"stopped,omitempty"`  // see Task.Stopped
 	Reopened int   `json:"reopened,omitempty"` // see Task.Reopened
+	Excuses  int   `json:"excuses,omitempty"`  // see Task.Excuses
 
 	Snoozed  bool          `json:"snoozed,omitempty"`
 	TimeLeft time.Duration `json:"time_left,omitempty"` // time left until an enforced timeout; 0 if there is none
@@ -111,7 +112,8 @@ func (r *RunState) hasSameStarts(o *RunState) bool {
 func (t *Task) runState(now time.Time) RunState {
 	r := RunState{Attempt: t.Attempt, Returned: t.Returned, Revision: t.Revision, By: t.By,
 		Phase: t.Phase, Worker: t.Worker, Since: t.Since, Done: t.Done, Failures: t.Failures, Tries: t.Tries, VoidTickets: t.VoidTickets,
-		Replaced: t.Replaced, Unstarted: t.Unstarted, Started: t.Started, Released: t.Released, Stopped: t.Stopped, Reopened: t.Reopened}
+		Replaced: t.Replaced, Unstarted: t.Unstarted, Started: t.Started, Released: t.Released, Stopped: t.Stopped, Reopened: t.Reopened,
+		Excuses: t.Excuses}
 	if !r.IsZero() {
 		r.StartsFrom = t.Cleared + 1
 	}
@@ -182,6 +184,7 @@ func (t Task) Follow(row *Row, now time.Time) Task {
 		t.Replaced, t.KindSnooze = r.Replaced, r.KindSnooze
 		t.Unstarted = max(t.Unstarted, r.Unstarted)
 		t.Reopened = max(t.Reopened, r.Reopened)
+		t.Excuses = r.Excuses
 		if len(r.Stopped) > 0 { // a state that 0.19.0 has stored lacks them
 			t.Stopped = r.Stopped
 		}

@@ -112,6 +112,43 @@ func TestEndAttempt_listsTheLastStoppedAttemptsApartFromTries(t *testing.T) {
 	}
 }
 
+// Guarantee: failing-jobs.
+func TestEndAttempt_stopsExcuseThreeFailures(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	reports := map[rune]jobs.TaskReport{
+		'e': {Back: true, Error: "CUDA error"},                        // excused
+		'c': {Back: true},                                             // cut at the end of the grace
+		's': {Back: true, RetryAfter: time.Second, Error: "too busy"}, // snoozed
+	}
+
+	for history, wantFailures := range map[string]int{
+		"eee":        0,
+		"eeee":       1,
+		"eeeeee":     3,
+		"ccccccccce": 0,
+		"ecececcce":  1,
+		"eesese":     1,
+		"eeesss":     0,
+		"eeeeReee":   0, // R is a manual retry
+	} {
+		task := jobs.Task{Retries: 5}
+		for _, event := range history {
+			if event == 'R' {
+				task = task.Reopen()
+				continue
+			}
+
+			task = task.Lease("w", now, time.Minute)
+			task = task.EndAttempt(jobs.ID{1}, new(reports[event]), now)
+			task = jobs.Task{}.Follow(&jobs.Row{Brief: task.Brief(now)}, now) // the peer leases the next attempt
+		}
+
+		if task.Failures != wantFailures || wantFailures > 0 && task.LastTry().Error != "CUDA error" {
+			t.Errorf("%s: %d failures, want %d; the tries are %+v", history, task.Failures, wantFailures, task.Tries)
+		}
+	}
+}
+
 func TestFollow_replicatesStoppedAndReopenedAndKeepsThemIfTheRowLacksThem(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	local := jobs.Task{}.Lease("w", now, time.Minute).EndAttempt(jobs.ID{1}, &jobs.TaskReport{Back: true}, now)

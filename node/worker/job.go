@@ -78,8 +78,9 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		}
 
 		elapsed := time.Since(start)
-		if w.mayBeCut(ctx, result, err) && w.canary.hasDiedOfStop(leasing) {
-			err = fmt.Errorf("%w: %w", exec.ErrRelease, errSignalled)
+		_, asksForRelease := errors.AsType[*handler.StopError](err)
+		if asksForRelease || w.mayBeCut(ctx, result, err) && w.canary.hasDiedOfStop(leasing) {
+			err = excuse(job.Lease, err)
 		}
 
 		if result == nil { // no program was started
@@ -93,7 +94,7 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 		w.scheduler.free(t, elapsed, err == nil && result.Output.Size() <= maxBatchedOutput)
 
 		if isStopExit(result, err) && ctxtime.Sleep(leasing, signalSpread) != nil {
-			err = fmt.Errorf("%w: %w", exec.ErrRelease, errSignalled)
+			err = excuse(job.Lease, err)
 		}
 		return result, err
 	}, onNoRoom)
@@ -147,6 +148,15 @@ func (w *programWorker) erasable(key string, value any) slog.Attr {
 		return slog.Attr{}
 	}
 	return slog.Any(key, value)
+}
+
+// excuse returns the error that releases an attempt, whose outcome a stop signal may have caused. If that outcome is a
+// failure, the release names it.
+func excuse(l *client.Lease, outcome error) error {
+	if !client.IsSnooze(outcome) && !errors.Is(outcome, exec.ErrRelease) {
+		l.SetExcused(outcome)
+	}
+	return fmt.Errorf("%w: %w", exec.ErrRelease, errSignalled)
 }
 
 // mayBeCut reports whether a signal to all processes could have caused the outcome of an attempt, which would otherwise

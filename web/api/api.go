@@ -239,7 +239,7 @@ type Renewal struct {
 }
 
 // WorkReport is a line of POST /v1/leases: the start or the result of an attempt. Exactly one of Output,
-// File, Delivered, Error, Back and Start is set.
+// File, Delivered, Error, Back and Start is set, except that Back may have an Error that the worker's stop may have caused.
 type WorkReport struct {
 	Lease  string  `json:"lease"`
 	Output *[]byte `json:"output,omitempty"` // base64; "" is an empty output

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -82,6 +83,12 @@ func (l *Lease) SetMediaType(mediaType string) { l.l.mediaType = mediaType }
 // Unsupported: it serves workmanager's own worker and runner, and may change in any release.
 func (l *Lease) SetUnstarted() { l.l.isUnstarted = true }
 
+// SetExcused records that the attempt has failed with err, perhaps because of the worker's stop. If the lease is then
+// released, the nodes count that; see jobs.MaxExcuses.
+//
+// Unsupported: it serves workmanager's own worker and runner, and may change in any release.
+func (l *Lease) SetExcused(err error) { l.l.excused = err }
+
 // Complete uploads the job's output and stderr. The nodes keep the tail of stderr.
 func (l *Lease) Complete(ctx context.Context, output Data, stderr []byte) error {
 	l.EndText(ctx, true)
@@ -115,7 +122,8 @@ type lease struct {
 	timing     *jobs.Timing // nil if unknown
 	usage      jobs.Usage
 
-	isUnstarted bool // see Lease.SetUnstarted
+	isUnstarted bool  // see Lease.SetUnstarted
+	excused     error // see Lease.SetExcused
 
 	mediaType string      // media type of the output; "" if unknown
 	isWatched atomic.Bool // the job's live log is being read
@@ -287,9 +295,22 @@ func stderrOf(err error) []byte {
 // truncateReason returns the error's text, cut to a length that the nodes store.
 func truncateReason(cause error) string { return joberr.RemoveMiddle(cause.Error()) }
 
+// reasonOf is like truncateReason, but never blank: a node would not read that as a failure.
+func reasonOf(cause error) string {
+	reason := truncateReason(cause)
+	if strings.TrimSpace(reason) == "" {
+		return "the worker gave no reason"
+	}
+	return reason
+}
+
 // release returns the job to the queue.
 func (l *lease) release(ctx context.Context) error {
-	return l.report(ctx, request{method: http.MethodDelete, path: l.path, query: url.Values{"back": {"true"}}})
+	r := request{method: http.MethodDelete, path: l.path, query: url.Values{"back": {"true"}}}
+	if l.excused != nil {
+		r.query.Set("reason", reasonOf(l.excused))
+	}
+	return l.report(ctx, r)
 }
 
 // finalReportTimeout bounds a report that is sent after ctx has ended.

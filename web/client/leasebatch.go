@@ -105,18 +105,11 @@ func (c *Client) renewBatch(ctx context.Context, leases []*Lease) (api.Renewed, 
 		in.Leases = append(in.Leases, l.l.ticket)
 		in.Done = append(in.Done, l.l.progress.Load())
 	}
-	send := func() (api.Renewed, error) {
-		r := jsonRequest(http.MethodPost, "/v1/renewals", in)
-		r.query = url.Values{"lease": {leases[0].l.ttl.String()}}
-		return fetchJSON[api.Renewed](ctx, c, r)
+	if !slices.ContainsFunc(in.Done, func(done *float64) bool { return done != nil }) {
+		in.Done = nil
 	}
 
-	if slices.ContainsFunc(in.Done, func(done *float64) bool { return done != nil }) {
-		out, err := send()
-		if jobs.CodeOf(err) != jobs.CodeInvalid { // a 0.19.0 node refuses Done
-			return out, err
-		}
-	}
-	in.Done = nil
-	return send()
+	r := jsonRequest(http.MethodPost, "/v1/renewals", in)
+	r.query = url.Values{"lease": {leases[0].l.ttl.String()}}
+	return fetchJSON[api.Renewed](ctx, c, r)
 }

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"workmanager/jobs"
@@ -150,11 +149,11 @@ func (c *Client) ReportOwn(ctx context.Context, reports []OwnReport) ([]error, e
 		in.RetryAfter = retryAfterOf(r.Err)
 		if r.IsReleased || IsSnooze(r.Err) {
 			in.Back = true
-		} else if r.Err != nil {
-			in.Error, in.Final = truncateReason(r.Err), errors.Is(r.Err, ErrFinal)
-			if strings.TrimSpace(in.Error) == "" { // the node would not read a report with a blank error as a failure
-				in.Error = "the worker gave no reason"
+			if failure := r.Lease.l.excused; failure != nil {
+				in.Error, in.Stderr = reasonOf(failure), stderrOf(failure)
 			}
+		} else if r.Err != nil {
+			in.Error, in.Final = reasonOf(r.Err), errors.Is(r.Err, ErrFinal)
 		} else if d := r.Delivered; d != nil {
 			in.Delivered = &api.DeliveredOutput{SHA512: d.Sum.String(), Bytes: d.Size}
 		} else {

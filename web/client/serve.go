@@ -335,6 +335,7 @@ func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler)
 
 	if errors.Is(result.err, errWorkerStopping) {
 		<-p.leasingEnded // otherwise this pool could lease the job again
+		t.Lease.SetExcused(failureAtStop(result.err))
 		return p.release(running, leased, t)
 	}
 
@@ -342,6 +343,7 @@ func (p *pool) runJob(running, leased context.Context, t *Taken, handle Handler)
 	if leased.Err() == nil && !isTimedOut && p.stop.hasCaused(result.err) {
 		<-p.leasingEnded // otherwise this pool could lease the job again
 		p.options.Log.Warn("job released: it has failed as the worker stopped", "kind", t.Kind, "job", t.ID, "err", result.err)
+		t.Lease.SetExcused(result.err)
 		return p.release(running, leased, t)
 	}
 	return p.reportFailure(running, leased, t, result.err)

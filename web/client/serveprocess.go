@@ -245,7 +245,11 @@ func (p *handlerProcess) sendFailure(seq int64, err error) {
 	}
 	delayed, hasDelay := errors.AsType[*delayError](err)
 	if IsSnooze(err) {
-		p.send(handlerwire.Frame{Type: handlerwire.Snooze, Seq: seq, Delay: delayed.delay.Seconds(), Scope: delayed.scope}, nil)
+		f := handlerwire.Frame{Type: handlerwire.Snooze, Seq: seq, Delay: delayed.delay.Seconds(), Scope: delayed.scope}
+		if failure := failureAtStop(err); failure != nil {
+			f.Error = reasonOf(failure)
+		}
+		p.send(f, nil)
 		return
 	}
 	stderr := stderrOf(err)

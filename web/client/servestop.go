@@ -21,6 +21,14 @@ type stopFailure struct{ err error }
 func (f *stopFailure) Error() string { return errWorkerStopping.Error() + ", after: " + f.err.Error() }
 func (f *stopFailure) Unwrap() error { return errWorkerStopping }
 
+// failureAtStop returns the error in a stopFailure, or nil if outcome wraps none.
+func failureAtStop(outcome error) error {
+	if f, ok := errors.AsType[*stopFailure](outcome); ok {
+		return f.err
+	}
+	return nil
+}
+
 // stopWatch recognises the failures that a worker's stop has caused. A service manager or a terminal signals the
 // handlers' children too, and one may die before the worker has seen its own signal. It is safe for concurrent use.
 type stopWatch struct {
@@ -54,6 +62,16 @@ func (s *stopWatch) hasCaused(err error) bool {
 // awaitStop reports whether the stop has come, or comes soon.
 func (s *stopWatch) awaitStop() bool {
 	return ctxtime.Sleep(s.stopped, stopWindow) != nil
+}
+
+// isCancellation reports whether a handler's error merely passes on the end of ctx. That includes a child process that
+// exec.CommandContext has killed.
+func isCancellation(ctx context.Context, err error) bool {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ProcessState != nil {
+		status, ok := exit.Sys().(syscall.WaitStatus)
+		return ok && status.Signal() == syscall.SIGKILL
+	}
+	return errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))
 }
 
 // isChildStopped reports whether err wraps the exit of a child process that SIGINT or SIGTERM has ended.

@@ -193,6 +193,9 @@ func (c *Client) Work(ctx context.Context, kind string, o WorkOptions, do func(c
 		}
 		return true, err
 	case ctx.Err() != nil, isChildStopped(err) && ctxtime.Sleep(ctx, stopWindow) != nil:
+		if !isCancellation(ctx, err) {
+			l.excused = err
+		}
 		return true, errors.Join(context.Cause(ctx), l.release(ctx))
 	case errors.Is(context.Cause(leaseCtx), errLeaseLost): // do failed because the lease was lost
 		return true, nil

@@ -542,7 +542,8 @@ func (s *leaseServer) endTask(w http.ResponseWriter, r *http.Request) error {
 
 	report.Unstarted, report.Stopped = unstarted.At(0), stopped.At(0)
 	report.Stderr, report.Timing, report.Usage = tail, timings.At(0), usages.At(0)
-	if report.Error = reason; !back && strings.TrimSpace(reason) == "" {
+	report.Error = reason
+	if !back && strings.TrimSpace(reason) == "" {
 		report.Error = lastLine(tail)
 	}
 

@@ -219,7 +219,7 @@ func (t *reportLine) parse(line []byte) error {
 	t.TaskReport = jobs.TaskReport{Ticket: in.Lease, Type: in.Type, Back: in.Back, Error: in.Error, Final: in.Final, Stderr: in.Stderr, Start: in.Start}
 
 	fields := 0
-	for _, isSet := range []bool{in.Output != nil, in.Delivered != nil, in.Back, in.Error != "", in.Start} {
+	for _, isSet := range []bool{in.Output != nil, in.Delivered != nil, in.Back || in.Error != "", in.Start} {
 		if isSet {
 			fields++
 		}

@@ -51,7 +51,11 @@ func (s *fileProgramStore) stepWorker(n *programNode, j *programJob) {
 			return
 		}
 	} else {
-		out, failed := s.Report(ctx, []jobs.TaskReport{{Ticket: j.ticket, Back: w.chance(0.3), Error: "no", Stderr: []byte("why")}})
+		report := jobs.TaskReport{Ticket: j.ticket, Back: w.chance(0.3), Stderr: []byte("why")}
+		if !report.Back {
+			report.Error = "no"
+		}
+		out, failed := s.Report(ctx, []jobs.TaskReport{report})
 		n.check("lease", failed)
 		err = out[0].Err
 	}

@@ -19,6 +19,11 @@ import (
 // ErrLocal marks an error with this machine's temporary files. The job is not at fault.
 var ErrLocal = errors.New("cannot pass data to or from a handler")
 
+// StopError is the failure of a handler that has asked to release its job, since the worker's stop may be the cause.
+type StopError struct{ Reason string }
+
+func (e *StopError) Error() string { return e.Reason }
+
 // Job is a leased job for a handler.
 type Job struct {
 	*client.Leased
@@ -71,6 +76,9 @@ func readOutcome(f handlerwire.Frame, body io.Reader, tempDir string) (o outcome
 	case handlerwire.Done:
 		return readOutput(f, body, tempDir)
 	case handlerwire.Snooze:
+		if f.Error != "" {
+			return outcome{err: &StopError{Reason: f.Error}}, nil
+		}
 		if f.Scope == api.ScopeKind {
 			return outcome{err: client.SnoozeAll(toDelay(f.Delay))}, nil
 		}

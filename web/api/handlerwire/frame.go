@@ -44,7 +44,7 @@ const (
 	Text     Type = "text"     // live text follows, in UTF-8
 	Done     Type = "done"     // MediaType; the output follows
 	Fail     Type = "fail"     // Error, Final, RetryAfter; a traceback follows
-	Snooze   Type = "snooze"   // Delay, Scope
+	Snooze   Type = "snooze"   // Delay, Scope; or Error, which the worker's stop may have caused
 )
 
 func (t Type) isKnown() bool {

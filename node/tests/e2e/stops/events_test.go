@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/tests/e2e/harness"
 )
@@ -36,6 +37,7 @@ var events = []event{
 	{"job ignores the stop", jobIsReleasedOnceItHasEnded},
 	{"second signal", secondSignalEndsTheGrace},
 	{"signal to all", signalToAllCompletesNothingCut},
+	{"job fails at each stop", stopsExcuseThreeFailures},
 	{"cancel", cancelDisturbsNoOtherJob},
 	{"timeout", timeoutOfTheKindEndsAQueuedJob},
 	{"new version", newVersionEndsNoJobAndAddsNoSlots},
@@ -183,6 +185,33 @@ func signalToAllCompletesNothingCut(c *cell) {
 	c.replaceWorker()
 	c.expectRepeat("a")
 	c.expectOnce("b")
+}
+
+// That is all that a worker sees of a job that signals it, and then fails.
+func stopsExcuseThreeFailures(c *cell) {
+	names := []string{"a"}
+	if c.hasSteps {
+		names = append(names, inStep)
+	}
+	c.begin(longGrace, names...)
+
+	for start := 1; start <= jobs.MaxExcuses+1; start++ {
+		for _, name := range names {
+			c.awaitStart(name, start)
+		}
+		signalTree(c.worker, syscall.SIGTERM)
+		c.awaitStopping()
+
+		for _, name := range names {
+			c.awaitStart(name, start).end(fail)
+		}
+		c.replaceWorker()
+	}
+
+	for _, name := range names {
+		c.awaitStart(name, jobs.MaxExcuses+2).end(whole)
+		c.expect(name, outcome{state: "completed", starts: jobs.MaxExcuses + 2, failures: 1, result: whole})
+	}
 }
 
 // The cancelled job does not stop by itself.

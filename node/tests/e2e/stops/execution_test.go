@@ -24,6 +24,9 @@ const (
 	fail  = "fail"
 )
 
+// inStep is the name of a job whose handler runs it as a step.
+const inStep = "step"
+
 // An execution is one call of a job's code. The code connects to the test and sends the job's name. It sends "told"
 // when its worker tells it to stop, and runs on until it is killed or reads an order.
 type execution struct {

@@ -44,19 +44,30 @@ func serve(grace string) error {
 
 	nodes := client.FromEnv()
 	defer nodes.Close()
-	return nodes.Serve(ctx, "job", client.ServeOptions{Concurrency: slots, ShutdownTimeout: timeout}, obey)
+	return nodes.Serve(ctx, "job", client.ServeOptions{Concurrency: slots, ShutdownTimeout: timeout}, handle)
 }
 
-// obey is testdata/remote.py in Go.
-func obey(ctx context.Context, input io.Reader, _ client.Leased) (io.Reader, error) {
+func handle(ctx context.Context, input io.Reader, job client.Leased) (io.Reader, error) {
 	text, err := io.ReadAll(input)
 	if err != nil {
 		return nil, err
 	}
 	name, path, _ := strings.Cut(string(text), " ")
+
+	var output string
+	if name == inStep {
+		output, err = job.Step(ctx, "obey", func(ctx context.Context) (string, error) { return obey(ctx, name, path) })
+	} else {
+		output, err = obey(ctx, name, path)
+	}
+	return strings.NewReader(output), err
+}
+
+// obey is testdata/remote.py in Go.
+func obey(ctx context.Context, name, path string) (string, error) {
 	conn, err := net.Dial("unix", path)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	defer conn.Close()
 
@@ -65,8 +76,8 @@ func obey(ctx context.Context, input io.Reader, _ client.Leased) (io.Reader, err
 
 	for lines := bufio.NewScanner(conn); lines.Scan() && lines.Text() != fail; {
 		if order := lines.Text(); order != "" {
-			return strings.NewReader(order), nil
+			return order, nil
 		}
 	}
-	return nil, exec.Command("sh", "-c", "kill $$").Run()
+	return "", exec.Command("sh", "-c", "kill $$").Run()
 }

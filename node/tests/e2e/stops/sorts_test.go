@@ -34,6 +34,7 @@ type sort struct {
 	isolation isolation
 
 	isFleet      bool // the node launches the worker, and the test stops the node instead
+	hasSteps     bool
 	isAtMostOnce bool // a task that has started must not start again
 
 	// cannot has the reason for each event whose rule this sort does not keep, by the event's name.
@@ -86,23 +87,26 @@ var notAFleet = map[string]string{"new version": "only a fleet has versions"}
 
 var sorts = []sort{
 	{name: "kind", worker: `"$BINARY" worker --cores 3 --shutdown-timeout $GRACE --kind "job=exec python3 '$PWD/remote.py'"`, cannot: notAFleet},
-	{name: "handlers", worker: handlers + "-- python3 handler.py 0", cannot: notAFleet},
-	{name: "per-process", worker: handlers + "--per-process 3 -- node handler.mjs 0", isolation: sharedProcess, cannot: notAFleet},
+	{name: "handlers", worker: handlers + "-- python3 handler.py 0", hasSteps: true, cannot: notAFleet},
+	{name: "per-process", worker: handlers + "--per-process 3 -- node handler.mjs 0", hasSteps: true, isolation: sharedProcess, cannot: notAFleet},
 	{name: "fleet", worker: "--slots 3 -- python3 $PWD/handler.py 0", isFleet: true},
-	{name: "Python", worker: "python3 handler.py $GRACE", isolation: inWorker, cannot: notAFleet},
-	{name: "JavaScript", worker: "node handler.mjs $GRACE", isolation: inWorker, cannot: notAFleet},
+	{name: "Python", worker: "python3 handler.py $GRACE", hasSteps: true, isolation: inWorker, cannot: notAFleet},
+	{name: "JavaScript", worker: "node handler.mjs $GRACE", hasSteps: true, isolation: inWorker, cannot: notAFleet},
 	{name: "Django", worker: "$PYTHON -m django workmanager_worker --concurrency 3 --shutdown-timeout $GRACE",
 		framework: django, isolation: inWorker, cannot: notAFleet},
-	{name: "Go", worker: `"$TEST" serve $GRACE`, isolation: goroutine, cannot: with(notAFleet, map[string]string{
+	{name: "Go", worker: `"$TEST" serve $GRACE`, hasSteps: true, isolation: goroutine, cannot: with(notAFleet, map[string]string{
 		"second signal": "Serve sees no signals",
 	})},
 	{name: "Celery", worker: celeryWorker, framework: lateCelery, cannot: with(notAFleet, map[string]string{
 		"end of the grace": celerySignals, "job ignores the stop": celerySignals, "second signal": celerySignals, "signal to all": celerySignals,
+		"job fails at each stop": celerySignals,
 	})},
 	{name: "Celery under handlers", worker: handlers + "--per-process 3 -- " + celeryWorker,
 		framework: lateCelery, isolation: sharedProcess, cannot: notAFleet},
 	{name: "Celery under handlers without acks_late", worker: handlers + "--per-process 3 -- " + celeryWorker,
-		framework: earlyCelery, isolation: sharedProcess, isAtMostOnce: true, cannot: notAFleet},
+		framework: earlyCelery, isolation: sharedProcess, isAtMostOnce: true, cannot: with(notAFleet, map[string]string{
+			"job fails at each stop": "a stop excuses no failure of such a task",
+		})},
 }
 
 const celerySignals = "Celery's own worker keeps Celery's signals"

@@ -7,7 +7,7 @@ import net from "node:net";
 import process from "node:process";
 
 import { now, parseDelay } from "./encoding.mjs";
-import { property, Snooze, snoozesKind, timeoutError, WorkmanagerError } from "./errors.mjs";
+import { property, Release, Snooze, snoozesKind, timeoutError, WorkmanagerError } from "./errors.mjs";
 import { clampDelay, classify, Execution, newAttempt, TIMED_OUT } from "./execution.mjs";
 import { stopSignals } from "./signals.mjs";
 
@@ -216,6 +216,7 @@ async function flushOutput() {
 function failureFrame(execution, error) {
   const warn = execution.warn.bind(execution);
   try {
+    if (error instanceof Release) return { type: "snooze", delay: 0, error: classify(error.cause, warn).message };
     if (error instanceof Snooze) {
       const scope = snoozesKind(error) ? "kind" : undefined;
       return { type: "snooze", delay: parseDelay(String(clampDelay(error.delay, warn))), scope };

@@ -6,8 +6,8 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { BATCHES_IN_FLIGHT, joinLines, LineQueue, parseReplies } from "./batching.mjs";
 import { now, segment, sleep } from "./encoding.mjs";
-import { describe, isTemporary, isTooLarge, jobLabel, snoozesKind, timeoutError, Unavailable, WorkmanagerError } from "./errors.mjs";
-import { Execution, failureOutcome, MAX_INLINE_OUTPUT, newAttempt, TIMED_OUT } from "./execution.mjs";
+import { isTemporary, isTooLarge, jobLabel, Release, snoozesKind, timeoutError, Unavailable, WorkmanagerError } from "./errors.mjs";
+import { classify, Execution, failureOutcome, MAX_INLINE_OUTPUT, newAttempt, TIMED_OUT } from "./execution.mjs";
 import { LeaseKeeper } from "./keeper.mjs";
 import { AHEAD_TIME, Condition, Demand, KindRotation, LEASE_POLL, nextOutcome, reportHeaders } from "./leasing.mjs";
 import { Stop } from "./stopping.mjs";
@@ -455,14 +455,16 @@ export class Worker {
    * @param {number} failedAt
    */
   async #reportFailure(lease, error, failedAt) {
-    if (!(await this.#stop.hasCaused(error, failedAt))) {
+    const isExcused = error instanceof Release || (await this.#stop.hasCaused(error, failedAt));
+    if (!isExcused) {
       this.#report(lease, failureOutcome(lease.execution, error));
       return;
     }
 
-    lease.execution.warn(`releasing the job, since the stop has interrupted attempt ${lease.job.attempt}: ${describe(error)}`);
+    const { message, stderr } = classify(error instanceof Release ? error.cause : error, this.#transport.warn);
+    lease.execution.warn(`releasing the job, since the stop has interrupted attempt ${lease.job.attempt}: ${message}`);
     await Promise.allSettled([this.#leasing]); // or an open lease request would get the job again
-    this.#report(lease, { back: true });
+    this.#report(lease, { back: true, error: message, stderr: stderr.toString("base64") });
   }
 
   /**
@@ -663,16 +665,10 @@ export class Worker {
    * Renews leases, with the progress of their jobs.
    * @param {string[]} leases Tickets.
    */
-  async #renewBatch(leases) {
+  #renewBatch(leases) {
     const done = leases.map((ticket) => this.#running.get(ticket)?.progress ?? null);
-    if (done.some((fraction) => fraction !== null)) {
-      try {
-        return await this.#renew("/v1/renewals", { leases, done }, objectWith("refused"));
-      } catch (error) {
-        if (!(error instanceof WorkmanagerError) || error.status !== 422) throw error; // a 0.19.0 node refuses "done"
-      }
-    }
-    return this.#renew("/v1/renewals", { leases }, objectWith("refused"));
+    const hasProgress = done.some((fraction) => fraction !== null);
+    return this.#renew("/v1/renewals", hasProgress ? { leases, done } : { leases }, objectWith("refused"));
   }
 
   /**

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from .errors import log
-from .execution import _TICK
+from .execution import _TICK, _excused
 from .leasing import _Lease
 from .signals import _AttemptFailure
 
@@ -26,7 +26,7 @@ class _FailureQueue:
         self._report = report
         self._lock = threading.Lock()  # guards the fields below
         self._delayed: deque[_DelayedFailure] = deque()
-        self._interrupted: list[_Lease] = []
+        self._interrupted: list[_DelayedFailure] = []
 
     def add(self, lease: _Lease, failure: _AttemptFailure, report: dict[str, Any], slots: int) -> None:
         """Report a failure, now or in a later call.
@@ -55,15 +55,15 @@ class _FailureQueue:
     def release_interrupted(self) -> None:
         """Release the jobs that a signal has made fail. An open lease request would get them back."""
         with self._lock:
-            leases, self._interrupted = self._interrupted, []
-        for lease in leases:
-            text = "releasing the job, since attempt %d has failed at the stop signal"
-            log.warning(lease.job._log_template(text), lease.job.id, lease.job.attempt)
-            self._report(lease, back=True)
+            interrupted, self._interrupted = self._interrupted, []
+        for lease, _, report in interrupted:
+            text = "releasing the job, since attempt %d has failed at the stop signal: %s"
+            log.warning(lease.job._log_template(text), lease.job.id, lease.job.attempt, report["error"])
+            self._report(lease, **_excused(report))
 
     def _decide(self, delayed: _DelayedFailure) -> None:
         if delayed.failure.is_interruption():
             with self._lock:
-                self._interrupted.append(delayed.lease)
+                self._interrupted.append(delayed)
         else:
             self._report(delayed.lease, **delayed.report)

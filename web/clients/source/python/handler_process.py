@@ -21,7 +21,7 @@ from typing import Any, Union
 
 from .deadlocks import _DeadlockWatch
 from .encoding import _decode_arg, _parse_delay, _to_json
-from .errors import Error, Snooze, _Release, _snoozes_kind, log
+from .errors import Error, Snooze, _describe_with_cause, _Release, _snoozes_kind, log
 from .execution import (
     _TICK,
     _UNWIND_TIMEOUT,
@@ -387,7 +387,7 @@ def _flush_output() -> None:
 def _failure_frame(error: BaseException) -> dict[str, Any]:
     """Return the frame for an exception of a handler."""
     if isinstance(error, _Release):
-        return {"type": "snooze", "delay": 0}
+        return {"type": "snooze", "delay": 0, "error": _describe_with_cause(error.failure) if error.failure else None}
 
     try:
         if isinstance(error, Snooze):

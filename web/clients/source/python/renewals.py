@@ -39,14 +39,10 @@ class _Renewals:
 
     def _renew_batch(self, tickets: list[str], progress: Mapping[str, float]) -> Any:
         """Return the refused tickets."""
+        body: dict[str, object] = {"leases": tickets}
         if any(ticket in progress for ticket in tickets):
-            done = [progress.get(ticket) for ticket in tickets]
-            try:
-                return self._send("/v1/renewals", {"leases": tickets, "done": done}, "refused")["refused"]
-            except Error as error:
-                if error.status != 422:  # a 0.19.0 node refuses "done"
-                    raise
-        return self._send("/v1/renewals", {"leases": tickets}, "refused")["refused"]
+            body["done"] = [progress.get(ticket) for ticket in tickets]
+        return self._send("/v1/renewals", body, "refused")["refused"]
 
     def _send(self, path: str, body: object, expected_member: str) -> Any:
         headers = {"Content-Type": "application/json"}

@@ -9,7 +9,12 @@ import { createInterface } from "node:readline";
 import { Client } from "./workmanager.mjs";
 
 /** @param {import("./workmanager.mjs").Attempt} job */
-async function handle(job) {
+function handle(job) {
+  return job.text().startsWith("step ") ? job.step("obey", () => obey(job)) : obey(job);
+}
+
+/** @param {import("./workmanager.mjs").Attempt} job */
+async function obey(job) {
   const [name, ...path] = job.text().split(" ");
   const connection = connect(path.join(" "));
   connection.write(`${name}\n`);

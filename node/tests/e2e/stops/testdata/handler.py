@@ -7,7 +7,10 @@ import workmanager
 
 
 def handle(job: workmanager.Attempt) -> str:
-    return remote.obey(job.text(), job.cancelled)
+    def obey() -> str:
+        return remote.obey(job.text(), job.cancelled)
+
+    return job.step("obey", obey) if job.text().startswith("step ") else obey()
 
 
 workmanager.Client().work("job", handle, concurrency=3, shutdown_timeout=sys.argv[1])
