@@ -81,6 +81,8 @@ func CheckReschedule(j *jobs.Job, t *jobs.Task, delay time.Duration) error {
 		state = "a hash job"
 	case t.Phase == jobs.Leased:
 		state = "running"
+	case t.WaitsFor() != nil:
+		return errWaits(j.ID, t.WaitsFor())
 	case t.Phase == jobs.Paused && delay > jobs.MaxRetryDelay:
 		return jobs.Invalid("query", "delay", "value_error.duration", "job %s waits for a retry or is snoozed, so delay or run_at can be at most 24h from now; example: delay=1h", j.ID)
 	case t.IsDelayed() || delay <= 0:
@@ -90,4 +92,15 @@ func CheckReschedule(j *jobs.Job, t *jobs.Task, delay time.Duration) error {
 	}
 
 	return jobs.Errorf(jobs.CodeConflict, "job %s is %s; only a scheduled, snoozed or retrying job can be rescheduled", j.ID, state)
+}
+
+// errWaits refuses to reschedule a job that waits. Its next attempt would replay its steps and begin the same wait.
+func errWaits(id jobs.ID, w *jobs.WaitSummary) error {
+	switch {
+	case len(w.Answers) == 0:
+		return jobs.Errorf(jobs.CodeConflict, "job %s waits for %s, and would only wait again; it continues when they have ended", id, jobs.Plural(w.Children, "child job"))
+	case w.Sleep:
+		return jobs.Errorf(jobs.CodeConflict, "job %s sleeps, and would only sleep again; end the sleep %q with 'workmanager job answer'", id, w.Answers[0])
+	}
+	return jobs.Errorf(jobs.CodeConflict, "job %s waits for the answer %q, and would only wait again; give it with 'workmanager job answer'", id, w.Answers[0])
 }

@@ -757,7 +757,7 @@ func TestAct_rescheduleByIDMovesOnlyThoseJobs(t *testing.T) {
 	}
 }
 
-func TestCountRetries_countsUnreadJobsAsChanging(t *testing.T) {
+func TestCountByReading_countsUnreadJobsAsChanging(t *testing.T) {
 	f := newFixture(t)
 	var ids []jobs.ID
 	for i := range 7 {
@@ -767,7 +767,7 @@ func TestCountRetries_countsUnreadJobsAsChanging(t *testing.T) {
 	jobstest.Must(f.Queue.Cancel(f.alice, []jobs.ID{ids[0], ids[6]}, true, jobs.AckDefault))
 	q := jobs.ListQuery{Limit: 2, Filter: &jobs.Filter{Exhaustive: true}} // without a state, the purged jobs are listed
 	for limit, want := range map[int64]int64{4: 6, 8: 5} {
-		if got := jobstest.Must(f.countRetries(f.alice, &action{Do: api.DoRetry, Jobs: 7}, q, limit)); got != want {
+		if got := jobstest.Must(f.countByReading(f.alice, &action{Do: api.DoRetry, Jobs: 7}, q, limit)); got != want {
 			t.Errorf("with the limit %d, %d jobs would change, want %d", limit, got, want)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"workmanager/web/api"
 )
 
-// maxDryRunJobs bounds the jobs that the dry run of a retry reads, because the client waits for the response.
+// maxDryRunJobs bounds the jobs that a dry run reads, because the client waits for the response.
 const maxDryRunJobs = 10_000
 
 // refusal returns why an action would not change a job, or nil. The commit may refuse a job for further reasons.
@@ -61,6 +61,9 @@ func (b *Browser) countChanges(ctx context.Context, a *action, ids []jobs.ID, q 
 		if a.from != jobs.WaitScheduled && time.Until(a.runAt) > jobs.MaxRetryDelay {
 			return 0, nil
 		}
+		if a.from == jobs.WaitSnoozed { // some may wait for an answer, children or a sleep
+			return b.countByReading(ctx, a, q, maxDryRunJobs)
+		}
 	case api.DoPurge:
 		// A purge deletes a job's task, so a purged job can match only a filter that needs no task, like those that
 		// match hash jobs.
@@ -72,14 +75,14 @@ func (b *Browser) countChanges(ctx context.Context, a *action, ids []jobs.ID, q 
 		if q.State != jobs.StateFailed {
 			return 0, nil
 		}
-		return b.countRetries(ctx, a, q, maxDryRunJobs)
+		return b.countByReading(ctx, a, q, maxDryRunJobs)
 	}
 	return a.Jobs, nil
 }
 
-// countRetries returns how many of the jobs that match q a retry would change. It stops after reading
+// countByReading returns how many of the jobs that match q an action would change. It stops after reading
 // limit jobs, and assumes that the rest would change.
-func (b *Browser) countRetries(ctx context.Context, a *action, q jobs.ListQuery, limit int64) (int64, error) {
+func (b *Browser) countByReading(ctx context.Context, a *action, q jobs.ListQuery, limit int64) (int64, error) {
 	total := a.Jobs
 	var examined, changeable int64
 	for examined < min(total, limit) {
@@ -109,19 +112,21 @@ func (b *Browser) countChangesByID(ctx context.Context, a *action, ids []jobs.ID
 	}
 
 	views = slices.DeleteFunc(views, func(v jobs.View) bool { return a.checkState(&v) != nil })
-	if a.Do == api.DoReschedule {
-		views = slices.DeleteFunc(views, func(v jobs.View) bool {
-			return v.Task == nil || store.CheckReschedule(&v.Job, v.Task, time.Until(a.runAt)) != nil
-		})
-	}
 	return b.countChangeable(ctx, a, views)
 }
 
+// countChangeable counts the jobs that an action would change. For a reschedule, it sets a.Why to the first refusal.
 func (b *Browser) countChangeable(ctx context.Context, a *action, views []jobs.View) (n int64, err error) {
 	for i := range views {
 		v := &views[i]
 		if refusal(a.Do, v) != nil {
 			continue
+		}
+		if a.Do == api.DoReschedule {
+			if why := store.CheckReschedule(&v.Job, cmp.Or(v.Task, new(jobs.Task)), time.Until(a.runAt)); why != nil {
+				a.Why = cmp.Or(a.Why, why.Error())
+				continue
+			}
 		}
 		if a.redo != "" && b.Tasks.Steps.CheckRedo(ctx, &v.Job, a.redo) != nil {
 			continue

@@ -18,6 +18,14 @@ import (
 	"workmanager/web/client"
 )
 
+// wake ends the suspension of an attempt early, by adding a wait that is already over.
+func (s *stepTest) wake(id jobs.ID, attempt int) {
+	url := fmt.Sprintf("%s/v1/jobs/%s/waits/%d", s.c.URLs[0], id, attempt)
+	req := jobstest.Must(http.NewRequest(http.MethodPut, url, strings.NewReader(`{"children":{"none":0}}`)))
+	req.Header.Set("Content-Type", "application/json")
+	jobstest.Check(s, jobstest.Must(s.c.HTTP.Do(req)).Body.Close())
+}
+
 func TestWaitFor_returnsTheAnswerOrTimesOut(t *testing.T) {
 	withSteps(t, func(s *stepTest) {
 		ctx := s.Context()
@@ -37,7 +45,7 @@ func TestWaitFor_returnsTheAnswerOrTimesOut(t *testing.T) {
 		jobstest.Check(s, s.c.Answer(ctx, answered, "approval", "yes"), s.c.Answer(ctx, answered, "approval", "yes"))
 
 		time.Sleep(30 * time.Second)
-		jobstest.Must(s.c.Reschedule(ctx, silent, client.RescheduleOptions{})) // a further attempt keeps the deadline
+		s.wake(silent, 1) // a further attempt keeps the deadline
 		time.Sleep(40 * time.Second)
 		if err := s.c.Answer(ctx, silent, "approval", "late"); jobs.CodeOf(err) != jobs.CodeConflict {
 			s.Errorf("a late answer: got %v, want a conflict", err)

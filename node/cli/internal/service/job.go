@@ -44,7 +44,7 @@ func JobCommand(ui *term.Terminal, private PrivateNode) *cli.Command {
 			{
 				Name: "cancel", Usage: "cancel jobs, or erase them with --purge", ArgsUsage: "ID...|-",
 				Description: "A finished job keeps its state. --purge erases a job's stored data, including its\n" +
-					"result, and cannot be undone.\n\n" +
+					"result, and cannot be undone.\n" + familyEffects[api.DoCancel] + "\n\n" +
 					"With a filter instead of IDs, cancels all matching unfinished jobs, or with --purge\n" +
 					"erases all matching jobs:\n\n" +
 					"   workmanager job cancel --run episode-12",
@@ -110,7 +110,12 @@ func jobCancel(c *cli.Context, ui *term.Terminal, private PrivateNode) error {
 		}
 
 		return eachJobInOrder(c, ui, ids, order, func(id jobs.ID) (jobs.View, error) {
-			return cl.Cancel(c.Context, id, action == api.DoPurge, jobs.AckDefault)
+			v, err := cl.Cancel(c.Context, id, action == api.DoPurge, jobs.AckDefault)
+			isChild := v.Task != nil && v.Task.Parent != (jobs.ID{})
+			if isChild && v.Rank == jobs.Cancelled && isTableFormat(c) {
+				ui.Say("job %s is a child of job %s, which fails unless its handler catches that", id, v.Task.Parent)
+			}
+			return v, err
 		})
 	})
 }

@@ -16,7 +16,8 @@ func rescheduleCommand(ui *term.Terminal, private PrivateNode, formats []cli.Fla
 	return &cli.Command{
 		Name: "reschedule", Usage: "run delayed jobs now, or at another time", ArgsUsage: "ID|NAME...|-",
 		Description: "For jobs that are scheduled, snoozed or waiting for a retry. Without --delay and --run-at,\n" +
-			"they are due now. This uses no retry, and a job still waits for its group, limit and pause.\n\n" +
+			"they are due now. This uses no retry, and a job still waits for its group, limit and pause.\n" +
+			"A job that waits for an answer, children or the end of a sleep is skipped: see 'job answer'.\n\n" +
 			"   workmanager job reschedule --state retrying --kind mail\n\n" +
 			"A filter needs --state retrying, snoozed or scheduled.",
 		Flags: slices.Concat([]cli.Flag{
