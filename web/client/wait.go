@@ -8,8 +8,8 @@ import (
 	"workmanager/web/api"
 )
 
-// A call that asks for its job alone polls in the pool Client.polls. While further calls are queued, as at a
-// node of the last release, polls are short and take turns.
+// A call that asks for its job alone polls in the pool Client.polls. While further calls are queued, as when a node
+// refuses their watches or lacks their jobs, polls are short and take turns.
 const (
 	pollTime       = 5 * time.Second
 	sharedPollTime = 500 * time.Millisecond

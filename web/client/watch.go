@@ -72,8 +72,8 @@ func (c *Client) beginWait() (end func()) {
 }
 
 // news waits for news of a job. Empty news means that the caller must ask for its job alone. That request explains an
-// unknown job or a refusal, finds a job that only the peer has, and works at a node of the last release. The news is
-// also empty when deadline fires, and at once for the client's only call, for which a request of its own is cheaper.
+// unknown job or a refusal, and finds a job that only the peer has. The news is also empty when deadline fires, and at
+// once for the client's only call, for which a request of its own is cheaper.
 func (w *watcher) news(ctx context.Context, entry api.Watch, deadline <-chan time.Time) (api.WatchNews, error) {
 	if w.calls.Load() == 1 {
 		return api.WatchNews{}, nil

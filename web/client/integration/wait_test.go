@@ -304,9 +304,9 @@ func TestJob_timeoutAndCancellationApplyAmongOtherWaits(t *testing.T) {
 	})
 }
 
-func TestJob_nodeOfTheLastReleaseServesEachCallAlone(t *testing.T) {
+func TestJob_asksAloneAfterItsWatchIsRefused(t *testing.T) {
 	inWaitScene(t, func(t *testing.T, s *waitScene) {
-		s.refuse(http.StatusNotFound, jobs.CodeNoRoute, isWatch)
+		s.refuse(http.StatusTooManyRequests, jobs.CodeBusy, isWatch)
 		s.crowd(100)
 		id := s.submit("k")
 		results := s.startWaits(t.Context(), id, 100, time.Hour)
