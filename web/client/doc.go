@@ -112,6 +112,7 @@ package client
 // The steps of a job:
 //
 //	step.go         Step; stepwait.go has WaitFor and Sleep, and steprun.go the child jobs
+//	stepoutputs.go  reads and decodes the outputs of children
 //	stepattempt.go  coordinates an attempt's calls, and decides when they end it
 //	stepfailure.go  retries a failed step, and decides when its failure is final
 //	stepchain.go    reads and extends the saved steps

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node"
 	"workmanager/web/client"
 )
@@ -111,6 +111,75 @@ func TestWaitFor_letsStepsBesideItFinishAndStoresAllWaits(t *testing.T) {
 	})
 }
 
+func TestWaitFor_anyOfManyAnswersWakesTheJob(t *testing.T) {
+	withSteps(t, func(s *stepTest) {
+		s.serve(func(ctx context.Context, _ string, job client.Leased) (any, error) {
+			var branches sync.WaitGroup
+			defer branches.Wait()
+			for i := range 101 {
+				branches.Go(func() {
+					if name := fmt.Sprintf("%03d", i); job.Sleep(ctx, name, time.Hour) == nil {
+						s.record(name)
+					}
+				})
+			}
+			return nil, nil
+		})
+		id := s.submit()
+		s.awaitSuspension(id)
+		jobstest.Check(s, s.c.Answer(s.Context(), id, "100", true))
+		time.Sleep(time.Second)
+		s.want("", "", "100")
+	})
+}
+
+func TestSleep_marksAWaitThatNeedsNoAnswer(t *testing.T) {
+	withSteps(t, func(s *stepTest) {
+		s.serve(func(ctx context.Context, calls string, job client.Leased) (any, error) {
+			var branches sync.WaitGroup
+			defer branches.Wait()
+			for call := range strings.FieldsSeq(calls) {
+				branches.Go(func() {
+					switch call {
+					case "sleep":
+						_ = job.Sleep(ctx, call, time.Hour)
+					case "wait":
+						_, _, _ = job.WaitFor[bool](ctx, call, time.Hour)
+					case "run":
+						_, _ = job.Run[bool](ctx, call, "unserved", []int{1}, client.ChildOptions{})
+					}
+				})
+			}
+			return nil, nil
+		})
+
+		for calls, want := range map[string]string{
+			"sleep":      "[sleep] true",
+			"sleep run":  "[sleep] true",
+			"sleep wait": "[wait sleep] false",
+			"run":        "[] false",
+		} {
+			w := s.awaitSuspension(submitToK(s.T, s.c, client.Task{Input: client.JSON(calls)}))
+			s.want(fmt.Sprint(w.Answers, w.Sleep), want, "")
+		}
+	})
+}
+
+func TestRun_waitNamesTheFirstThousandRuns(t *testing.T) {
+	tier.Slow(t)
+	withSteps(t, func(s *stepTest) {
+		s.serve(func(ctx context.Context, _ string, job client.Leased) (any, error) {
+			var branches sync.WaitGroup
+			defer branches.Wait()
+			for i := range 1001 {
+				branches.Go(func() { _, _ = job.Run[bool](ctx, fmt.Sprint(i), "unserved", []int{i}, client.ChildOptions{}) })
+			}
+			return nil, nil
+		})
+		s.want(fmt.Sprint(s.awaitSuspension(s.submit()).Children), "1000", "")
+	})
+}
+
 func TestRun_treeEndsInOneSlotAtALimitOfOpenJobs(t *testing.T) {
 	withSteps(t, func(s *stepTest) {
 		s.serve(func(ctx context.Context, path string, job client.Leased) (any, error) {
@@ -152,24 +221,6 @@ func TestRun_takesNoneManyOrLargeInputs(t *testing.T) {
 		defer stop()
 		worker.Go(func() { jobstest.Check(s, s.c.ServeKinds(ctx, handlers, client.ServeOptions{})) })
 		s.want(s.result(s.submit()), "[[],true,[5242880,0]]", "")
-	})
-}
-
-func TestRun_readsOutputsConcurrently(t *testing.T) {
-	withSteps(t, func(s *stepTest) {
-		s.intercept("/output", func(*http.Request) error {
-			time.Sleep(100 * time.Millisecond)
-			return nil
-		})
-		got := s.run(func(ctx context.Context, input string, job client.Leased) (any, error) {
-			if input != "" {
-				return input, nil
-			}
-			start := time.Now()
-			parts, err := job.Run[string](ctx, "parts", "k", slices.Repeat([]string{"a"}, 20), client.ChildOptions{})
-			return []any{len(strings.Join(parts, "")), time.Since(start) < time.Second}, err
-		})
-		s.want(got, "[20,true]", "")
 	})
 }
 
@@ -232,7 +283,7 @@ func TestSteps_storedForm(t *testing.T) {
 			`step final, started, null`,
 			`step b, bytes, raw`,
 			`run c, started, "365c099b1dd9b3e5a1ae68559ed3dfc2ebe3add3cc78477e044a1abeaad3f956"`,
-			`run c, children, [{"id":"` + child.ID.String() + `","state":"completed","output_type":"text/plain; charset=utf-8"}]`,
+			`run c, children, [{"id":"` + child.ID.String() + `","state":"completed","output_type":"text/plain; charset=utf-8","data":"cGxhaW4="}]`,
 			`wait d, started, 946700000.5`,
 		}
 		if !slices.Equal(got, want) || child.Name != "c/0" {
