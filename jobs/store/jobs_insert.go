@@ -39,8 +39,8 @@ var (
 
 // insertJobsWith returns the INSERT of the given columns, which skips an ID that exists already.
 //
-// The parameters have no names, which the driver would look up individually. OR ROLLBACK lets SQLite skip the
-// statement journal; any error but a duplicate ID aborts the transaction anyway.
+// The parameters have no names, which the driver would look up individually. OR ROLLBACK may let SQLite skip the
+// statement journal, though not for several rows; any error but a duplicate ID aborts the transaction anyway.
 func insertJobsWith(columns string) func(rows int) string {
 	values := "(" + repeat(strings.Count(columns, ",")+1, "?") + ")"
 	return insertsByRowCount(func(rows int) string {

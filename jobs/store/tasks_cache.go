@@ -58,7 +58,8 @@ const (
 	taskIsNew
 )
 
-// OR ROLLBACK spares SQLite the statement journal, a copy of each page that the statement changes.
+// OR ROLLBACK spares SQLite the statement journal, a copy of each page that the statement changes. An insert of several
+// rows keeps one nevertheless.
 const (
 	// The 4096 is maxCachedAction.
 	cachedTaskColumns = `j.id, iif(length(a.action) <= 4096, a.action, NULL), coalesce(length(a.action), 0), a.stderr IS NOT NULL, t.created_at, t.name, ` + taskColumns
