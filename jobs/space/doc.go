@@ -19,6 +19,8 @@
 //   - The last quarter of the room is for clients within their shares.
 //   - A margin is the part of a limit that new jobs or follow-ups leave to outputs.
 //
+// A child job is a follow-up, except that --max-store-bytes never refuses it, since its parent could then never end.
+//
 // The history also yields at a fifth of the disk, but never for a lack of free space or free inodes. Other programs cause
 // that too, and it often passes, whereas a deletion is final. So the warning may come first.
 //
