@@ -18,9 +18,15 @@ CROSS JOIN tasks AS t ON t.n = s.n ORDER BY s.id`
 	childrenSQL   = `SELECT j.n` + inFamily + ` ORDER BY +j.rank <> 1 /* not failed */, +j.rank, j.n` // the failed ones first
 )
 
-// Latest returns up to limit steps from the end of a job's chain, oldest first and without their values. Its cost does
-// not grow with the chain.
-func (s *Steps) Latest(ctx context.Context, parent jobs.ID, limit int) (tail []jobs.Step, _ error) {
+// Latest returns up to limit steps from the end of a job's chain, oldest first and without their values. Unless before is
+// zero, they end at its predecessor. Its cost does not grow with the chain.
+func (s *Steps) Latest(ctx context.Context, parent, before jobs.ID, limit int) (tail []jobs.Step, _ error) {
+	args := familyArgs(parent, jobs.RoleStep, jobs.RoleStep, limit)
+	if before != (jobs.ID{}) {
+		args[1] = append(before[:], 0) // the range includes that step, which names its branch
+		args[3] = limit + 1
+	}
+
 	steps := map[jobs.ID]*jobs.Step{}
 	var last jobs.ID
 	err := s.eachRow(ctx, latestStepsSQL, func(r scanner) error {
@@ -30,11 +36,17 @@ func (s *Steps) Latest(ctx context.Context, parent jobs.ID, limit int) (tail []j
 			last = step.ID
 		}
 		return err
-	}, familyArgs(parent, jobs.RoleStep, jobs.RoleStep, limit)...)
+	}, args...)
 	if err != nil {
 		return nil, s.readError("read the steps of a job", err)
 	}
 
+	if before != (jobs.ID{}) {
+		if steps[before] == nil {
+			return nil, jobs.Errorf(jobs.CodeNotFound, "job %s has no step %s", parent, before)
+		}
+		last = steps[before].After
+	}
 	for step := steps[last]; step != nil && len(tail) < limit; step = steps[step.After] {
 		tail = append(tail, *step)
 	}
@@ -42,12 +54,22 @@ func (s *Steps) Latest(ctx context.Context, parent jobs.ID, limit int) (tail []j
 	return tail, nil
 }
 
-// Children returns up to limit children of a job, and their total. Failed ones come first, then open ones, and the oldest
-// among equals.
-func (s *Steps) Children(ctx context.Context, parent jobs.ID, limit int) (page []jobs.Row, total int, _ error) {
+// ValueHead returns the hash of a step's value, and up to limit bytes from its start. head is nil if the value is deleted.
+func (s *Steps) ValueHead(ctx context.Context, step jobs.ID, limit int64) (sum jobs.Value, head []byte, _ error) {
+	t, found, err := s.task(ctx, step)
+	isStored := t.Phase != jobs.Over || t.InputKept // another job may keep the bytes of a deleted value
+	if found && isStored {
+		head = s.blobs.readHead(ctx, &t, t.Input, limit)
+	}
+	return t.Input.Sum, head, err
+}
+
+// Children returns up to limit children of a job from an offset on, and their total. Failed ones come first, then open
+// ones, and the oldest among equals.
+func (s *Steps) Children(ctx context.Context, parent jobs.ID, offset, limit int) (page []jobs.Row, total int, _ error) {
 	rows, err := sqlrows.Collect(ctx, s.query, childrenSQL, sqlrows.Column[int64], familyArgs(parent, jobs.RoleChild, jobs.RoleChild)...)
-	if err == nil && len(rows) > 0 {
-		page, err = s.browser.rowsByNumber(ctx, rows[:min(len(rows), limit)])
+	if err == nil && len(rows) > offset {
+		page, err = s.browser.rowsByNumber(ctx, rows[offset:min(len(rows), offset+limit)])
 	}
 	return page, len(rows), s.readError("list the children of a job", err)
 }

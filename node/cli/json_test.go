@@ -159,7 +159,7 @@ func commandLines(t *testing.T, id, addr string) (order []string, lines map[stri
 		"enqueue": {"file file -n 5", 0}, "pull": {"--top 1", 0}, "results": {"", 0},
 		"queue": {"nothing", term.ExitUsage}, "queue pause": {"--kind other", 0}, "queue resume": {"", 0}, "queue limit": {"--kind other --concurrency 1", 0},
 		"job": {"nothing", term.ExitUsage}, "job get": {id, 0}, "job wait": {id, 0}, "job cancel": {id, 0}, "job retry": {"--failed", 0}, "job receipt": {id, 0}, "job ls": {"", 0}, "job explain": {id, 0}, "job output": {id, term.ExitFailed}, "job input": {id, term.ExitFailed}, "job stderr": {id, term.ExitFailed}, "job logs": {id, term.ExitFailed}, // it is a chain
-		"job answer":     {id + " approval", term.ExitFailed},
+		"job answer":     {id + " approval true", term.ExitFailed},
 		"job reschedule": {id, term.ExitFailed},
 
 		"status": {"", 0}, "verify": {id + " file", 0},

@@ -50,7 +50,7 @@ func TestUnreachable(t *testing.T) {
 		run.Name:      "",
 		"status":      "--watch",
 		"fleet ls":    "", "fleet explain": "", "fleet drain": "i-1", "fleet terminate": "i-1", "fleet pause": "", "fleet resume": "",
-		"job answer":     id + " approval",
+		"job answer":     id + " approval true",
 		"job reschedule": id,
 		"quarantine ls":  "", "quarantine add": "w1", "quarantine lift": "w1",
 		"queue pause": "", "queue resume": "", "queue limit": "--kind x",

@@ -50,7 +50,7 @@ func TestPrivateNode_worksInEveryCommand(t *testing.T) {
 		"job stderr":  {unknownID, term.ExitNotFound, ""},
 		"job logs":    {unknownID, term.ExitNotFound, ""},
 
-		"job answer":     {unknownID + " approval", term.ExitNotFound, ""},
+		"job answer":     {unknownID + " approval true", term.ExitNotFound, ""},
 		"job reschedule": {unknownID, term.ExitNotFound, ""},
 		"queue pause":    {"-o table", 0, "PAUSED"}, "queue resume": {"-o table", 0, "Nothing is paused"},
 		"queue limit":   {"--kind k --concurrency 3 -o json", 0, "3"},

@@ -3,10 +3,12 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/url"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"workmanager/node/cli/internal/term"
 	"workmanager/web/api"
@@ -36,10 +38,16 @@ func (n liveNode) submitWaiting(t *testing.T, wait string) string {
 	t.Helper()
 	var job api.Job
 	n.send(t, "POST", "/v1/jobs", `{"kind":"agent"}`, &job)
-	header, _ := n.send(t, "POST", "/v1/work/agent?wait=25s", "", nil)
-	n.send(t, "PUT", "/v1/jobs/"+job.ID+"/waits/1", wait, nil)
-	n.send(t, "DELETE", "/v1/leases/"+header.Get(api.HeaderLease)+"?back=true&retry_after=24h", "", nil)
+	n.suspendNext(t, "agent", wait)
 	return job.ID
+}
+
+// suspendNext leases the next job of a kind, which has never run, and snoozes it with the given wait.
+func (n liveNode) suspendNext(t *testing.T, kind, wait string) {
+	t.Helper()
+	header, _ := n.send(t, "POST", "/v1/work/"+kind+"?wait=25s", "", nil)
+	n.send(t, "PUT", "/v1/jobs/"+header.Get(api.HeaderJob)+"/waits/1", wait, nil)
+	n.send(t, "DELETE", "/v1/leases/"+header.Get(api.HeaderLease)+"?back=true&retry_after=24h", "", nil)
 }
 
 func TestJobGet_showsStepsChildrenAndParent(t *testing.T) {
@@ -59,18 +67,21 @@ func TestJobGet_showsStepsChildrenAndParent(t *testing.T) {
 		n.send(t, "POST", "/v1/jobs", line, &child)
 	}
 	n.expect(t, "cancelled", "job", "cancel", child.ID)
+	n.suspendNext(t, "dig", `{"children":{"k":1}}`)
 
 	clock := regexp.MustCompile(`(\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d  `)
 	for _, command := range []string{"get", "explain"} {
-		n.expect(t, "aiting for 12 child jobs", "job", command, "-o", "table", parent)
+		n.expect(t, "waits for 12 children", "job", command, "-o", "table", parent)
 		n.expect(t, "parent    "+parent, "job", command, "-o", "table", child.ID)
 
 		_, stdout, _ := n.run(t, "job", command, "-o", "table", parent)
 		got := strings.Join(strings.Fields(clock.ReplaceAllString(stdout, "| ")), " ")
 		for _, want := range []string{
-			"steps (100 earlier) | page 100: saved, 7 B | page 101:",
-			`| own name: saved, 7 B | ship [2J: failed | ship: failure handled | failures will be retried | cool off: wait began | cool off: wait ended`,
+			"steps (100 earlier) | page 100: saved, 7 B: \"value\" | page 101:",
+			`| own name: saved, 7 B: "value" | ship [2J: failed, 7 B: "value" | ship: failure became final | failures marked for a retry`,
+			`| cool off: wait began | cool off: answered, 7 B: "value"`,
 			"| plan: children started | plan: children ended | research: children started children 11 open, 1 cancelled",
+			"dig research/0 waits for 1 child",
 			"queued dig research/9 (2 more)",
 		} {
 			if !strings.Contains(got, want) {
@@ -78,33 +89,66 @@ func TestJobGet_showsStepsChildrenAndParent(t *testing.T) {
 			}
 		}
 	}
+
+	var completed api.Job
+	n.send(t, "POST", "/v1/jobs", `{"kind":"short"}`, &completed)
+	n.saveSteps(t, completed.ID, "json step plan")
+	header, _ := n.send(t, "POST", "/v1/work/short?wait=25s", "", nil)
+	n.send(t, "PUT", "/v1/leases/"+header.Get(api.HeaderLease), "", nil)
+	n.expect(t, "plan: saved, 7 B\n          (values are deleted on completion; node --keep-inputs", "job", "get", "-o", "table", completed.ID)
+}
+
+func TestJobList_saysWhatEachJobWaitsFor(t *testing.T) {
+	n := startLiveNode(t)
+	for wait, want := range map[string]string{
+		`{"answers":["approval\u001b"],"timeout":259200}`:    "waits for approval  until ",
+		`{"answers":["rest"],"timeout":259200,"sleep":true}`: "sleeps until ",
+	} {
+		var job api.Job
+		n.send(t, "GET", "/v1/jobs/"+n.submitWaiting(t, wait), "", &job)
+		if job.WaitsFor.Until.Sub(job.CreatedAt) < 72*time.Hour {
+			t.Errorf("the deadline %v is not in three days", job.WaitsFor.Until)
+		}
+		want += job.WaitsFor.Until.Local().Format(time.DateTime)
+		n.expect(t, want, "job", "ls", "-o", "table")
+		n.expect(t, want, "job", "get", "-o", "table", job.ID)
+	}
 }
 
 func TestJobAnswer_wakesTheJobWithItsValue(t *testing.T) {
 	n := startLiveNode(t)
 	job := n.submitWaiting(t, `{"answers":["cool off"],"timeout":259200}`)
-	n.expect(t, "waiting for the answer cool off until ", "job", "ls", "-o", "table")
 
 	const order = `{"order":12345678901234567890}`
 	for _, tc := range []struct {
 		args   []string
+		stdin  string
 		code   int
 		stderr string
 	}{
-		{nil, term.ExitUsage, "needs an ID, a name"},
-		{[]string{"cool off", "yes"}, term.ExitUsage, "is not JSON"},
-		{[]string{"cool off", "null"}, term.ExitUsage, "cannot be null"},
-		{[]string{"early", order}, 0, `"early" is kept for a later wait; the job is waiting for the answer cool off`},
-		{[]string{"cool off"}, 0, ""},
-		{[]string{"cool off", "false"}, term.ExitFailed, "another answer"},
+		{[]string{"cool off"}, "false", term.ExitUsage, "needs an ID, a name and JSON"},
+		{[]string{"cool off", "no"}, "", term.ExitUsage, "is not JSON; examples: true, false"},
+		{[]string{"cool off", "null"}, "", term.ExitUsage, "cannot be null"},
+		{[]string{"cool off", "\"\xe9\""}, "", term.ExitUsage, "not valid UTF-8"},
+		{[]string{"cool off", "-"}, "", term.ExitUsage, "is not JSON"},
+		{[]string{"cool off", "-"}, "null\n", term.ExitUsage, "cannot be null"},
+		{[]string{"cool off", "-"}, "\"caf\xe9\"", term.ExitUsage, "not valid UTF-8"},
+		{[]string{"cool off", "-"}, "\xff\xfe1\x00", term.ExitUsage, "UTF-16"},
+		{[]string{"cool off", "-"}, strings.Repeat("1", 1<<20+1), term.ExitUsage, "exceeds 1.0 MiB"},
+		{[]string{"early", order}, "", 0, "is kept for a later wait; the job waits for cool off"},
+		{[]string{"--", "-x", "-1"}, "", 0, "is kept for a later wait"},
+		{[]string{"cool off", "-"}, "\uFEFFfalse\r\n", 0, ""},
+		{[]string{"cool off", "true"}, "", term.ExitFailed, "another answer"},
 	} {
-		code, _, stderr := n.run(t, append([]string{"job", "answer", job}, tc.args...)...)
-		if code != tc.code || !strings.Contains(stderr, tc.stderr) || tc.stderr == "" && stderr != "" {
-			t.Errorf("%q: got exit code %d and %q, want %d and %q", tc.args, code, stderr, tc.code, tc.stderr)
+		var log strings.Builder
+		args := append([]string{"workmanager", "--node", string(n), "job", "answer", job}, tc.args...)
+		code := Main(t.Context(), args, strings.NewReader(tc.stdin), io.Discard, &log)
+		if stderr := log.String(); code != tc.code || !strings.Contains(stderr, tc.stderr) || tc.stderr == "" && stderr != "" {
+			t.Errorf("%q with %.20q: got exit code %d and %q, want %d and %q", tc.args, tc.stdin, code, stderr, tc.code, tc.stderr)
 		}
 	}
 
-	for name, want := range map[string]string{"early": order, "cool+off": "true"} {
+	for name, want := range map[string]string{"early": order, "cool+off": "false"} {
 		var got json.RawMessage
 		n.send(t, "GET", "/v1/jobs/"+job+"/answer?name="+name, "", &got)
 		if string(got) != want {

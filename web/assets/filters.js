@@ -27,7 +27,7 @@ export const filters = {
 };
 
 /** The values of the state filter that select queued jobs by the reason for their delay. */
-export const delayStates = ["retrying", "snoozed", "scheduled", "held"];
+export const delayStates = ["retrying", "snoozed", "unanswered", "scheduled", "held"];
 
 /** @param {Filter} filter */
 export const selectsDelayed = (filter) => delayStates.includes(String(filter.state));
@@ -53,7 +53,7 @@ export function mayMatchHashJobs(filter) {
  * Reports whether the jobs of a filter wait for a time, which "Run now" can change.
  * @param {Filter} filter
  */
-export const canReschedule = (filter) => selectsDelayed(filter) && filter.state !== "held";
+export const canReschedule = (filter) => selectsDelayed(filter) && filter.state !== "held" && filter.state !== "unanswered";
 
 /**
  * Returns the filter for /v1/runs and /v1/kinds, which count every state. It returns null if they cannot select the same jobs.

@@ -92,6 +92,17 @@ export function fromNow(at) {
   return left < 1 ? "now" : "in " + about(left < 10 ? Math.ceil(left) : left);
 }
 
+/** Says what a job with waits_for does: "waits for approval until 09:00, in 3 h", "waits for 3 children" or "sleeps until …". */
+export function describeWait(waitsFor) {
+  const { answers, children = 0, sleep, until } = waitsFor;
+  const forChildren = "waits for " + (children === 1 ? "1 child" : count(children) + " children");
+  if (!answers) return forChildren;
+
+  const deadline = ` until ${when(until)}, ${fromNow(until)}`;
+  if (sleep) return (children ? forChildren + ", and sleeps" : "sleeps") + deadline;
+  return (children ? forChildren + ", and for " : "waits for ") + answers.join(" or ") + deadline;
+}
+
 /** Formats a duration given in seconds. */
 export function lasted(s) {
   return s < 1 ? Math.max(Math.round(s * 1000), 0) + " ms" : s < 10 ? s.toFixed(1) + " s" : age(s);

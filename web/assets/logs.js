@@ -58,6 +58,11 @@ function applicationWorker(job) {
   return ended(job) && !isMeasured && !job.purged && !isPrivate() && last?.worker;
 }
 
+function whyEmpty(job) {
+  if (job.waits_for) return "The last attempt left none. A worker inside an application keeps it in its own log.";
+  return ended(job) ? "None." : "Nothing printed yet.";
+}
+
 function Streams({ job }) {
   const { stdout, stderr, waiting, problem } = useLogs(job);
   // The Output card covers a completed job's stdout, unless only this card has the bytes.
@@ -66,7 +71,7 @@ function Streams({ job }) {
   if (isEmpty && job.output && !worker) return null;
   return html`<${Card} id="logs" title="Logs">${hasStdout && html`<${Stream} name="stdout" stream=${stdout} />`}
     ${stderr && html`<${Stream} name="stderr" stream=${stderr}>${ended(job) && job.stderr_tail && html`<a class="button small" href=${`v1/jobs/${job.id}/stderr`} download="">Download all</a>`}<//>`}
-    ${(waiting || isEmpty) && html`<p class="empty">${waiting ? text(waiting) : ended(job) ? "None." : "Nothing printed yet."}</p>`}
+    ${(waiting || isEmpty) && html`<p class="empty">${waiting ? text(waiting) : whyEmpty(job)}</p>`}
     ${worker && html`<p class="hint">A worker inside an application does not upload what its handlers print: look in that worker's own log (<code>${text(worker)}</code>). <a href="docs/workers#environment-and-logs">Handler processes</a> do.</p>`}
     <${Problem} error=${problem} /><//>`;
 }

@@ -38,15 +38,22 @@ export function Badge({ look: [mark, level], word }) {
 
 const stateLooks = {
   queued: ["○", "soft"], running: ["▶", "busy"], completed: ["●", "good"], failed: ["■", "bad"], cancelled: ["▲", "warn"],
-  retrying: ["○", "warn"], replaced: ["▲", "warn"], stopped: ["▲", "warn"],
+  retrying: ["○", "warn"], replaced: ["▲", "warn"], stopped: ["▲", "warn"], unanswered: ["○", "busy"],
 };
 
 /** Returns the word for a state of the API. */
 export const stateWord = (state) => state === "leased" ? "running" : state;
 
-/** state is a job's state or the outcome of a schedule's slot. delayed is the reason why a queued job is not due, if any. */
-export function State({ state, delayed }) {
-  const word = delayed === "retry" ? "retrying" : delayed ?? stateWord(state);
+/** Returns the word for a job with waits_for. */
+function waitWord({ answers, children, sleep }) {
+  if (answers && !sleep) return "unanswered";
+  return sleep && !children ? "sleeping" : "waiting";
+}
+
+/** state is a job's state or the outcome of a schedule's slot. delayed and waitsFor say why a queued job is not due, if that is so. */
+export function State({ state, delayed, waitsFor }) {
+  let word = delayed === "retry" ? "retrying" : delayed ?? stateWord(state);
+  if (waitsFor) word = waitWord(waitsFor);
   return html`<${Badge} look=${stateLooks[word] ?? stateLooks.queued} word=${word} />`;
 }
 
@@ -155,8 +162,8 @@ export function Ask({ ask, close }) {
   };
   return html`<dialog ref=${dialog} aria-labelledby="ask-title" aria-describedby="ask-text" onClose=${onClose}>
     <h2 id="ask-title">${ask.title}</h2>
-    <p id="ask-text">${ask.text}</p>
-    ${ask.field && html`<label for="ask-field" class="say">${ask.field}</label><input type="text" id="ask-field" onKeyDown=${(e) => e.key === "Enter" && run()} />`}
+    <div id="ask-text">${ask.text}</div>
+    ${ask.field && html`<label for="ask-field" class="say">${ask.field}</label><input type="text" id="ask-field" autofocus autocomplete="off" onKeyDown=${(e) => e.key === "Enter" && run()} />`}
     <p class="error" role="alert">${error && "■ " + error}</p>
     <div class="row end">
       <button type="button" onClick=${() => dialog.current?.close()}>Go back</button>

@@ -1,5 +1,5 @@
 // @ts-check
-// Shows the input or output of a job. Its bytes are never interpreted as markup.
+// Shows the input, the output or a saved value of a job. Its bytes are never interpreted as markup.
 import { html, useEffect, useState } from "./lib/preact-htm.js";
 import { bytes, plain, unescapeJSON, when } from "./format.js";
 import { request } from "./store.js";
@@ -9,12 +9,13 @@ import { Card, Copy, Problem } from "./parts.js";
 /** @typedef {{bytes: number, type?: string, kept_until?: string}} JobContent */
 
 const maxText = 16 << 10;
+const maxValueText = 256 << 10;
 const maxPicture = 20 << 20;
 const maxIndent = 20;
 const jsonToken = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s"{}[\],:]+/g;
 
 /** @param {string} source */
-function isJSON(source) {
+export function isJSON(source) {
   try {
     JSON.parse(source);
     return true;
@@ -62,22 +63,42 @@ function decode(data) {
   return new TextDecoder(encoding).decode(data);
 }
 
-/** @param {{url: string, blob: JobContent, what: string}} props */
-function TextPreview({ url, blob, what }) {
+/** @param {{url: string, blob: JobContent, what: string, limit?: number, format?: (json: string) => unknown}} props */
+function TextPreview({ url, blob, what, limit = maxText, format = formatJSON }) {
   const [head, setHead] = useState("");
   const [error, setError] = useState("");
   useEffect(() => {
-    request(url, { headers: { Range: `bytes=0-${maxText - 1}` } })
+    request(url, { headers: { Range: `bytes=0-${limit - 1}` } })
       .then((response) => response.arrayBuffer())
       .then((data) => setHead(decode(data)), (e) => setError(e.message));
   }, [url]);
   if (error) return html`<${Problem} error=${error} />`;
-  const isWhole = blob.bytes <= maxText;
+  const isWhole = blob.bytes <= limit;
   return html`<div class="copyable">
-    <pre class="out" tabindex="0" role="region" aria-label=${"The " + what}>${isWhole && isJSON(head) ? formatJSON(head) : sanitize(head)}</pre>
+    <pre class="out" tabindex="0" role="region" aria-label=${"The " + what}>${isWhole && isJSON(head) ? format(head) : sanitize(head)}</pre>
     ${isWhole && html`<${Copy} text=${head} what=${"the " + what} />`}
   </div>
-  ${!isWhole && html`<p class="hint">The first ${bytes(maxText)}.</p>`}`;
+  ${!isWhole && html`<p class="hint">The first ${bytes(limit)}.</p>`}`;
+}
+
+/**
+ * Formats a saved value. A string is shown as its text, since it may be a draft of many lines.
+ * @param {string} json
+ */
+const formatValue = (json) => json.startsWith('"') ? sanitize(JSON.parse(json)) : formatJSON(json);
+
+/**
+ * The whole value of a step, or a link to it if it is binary or large.
+ * @param {{job: string, step: {id: string, name: string, event: string, bytes?: number, preview?: string}}} props
+ */
+export function SavedValue({ job, step }) {
+  const url = `v1/jobs/${job}/steps/${step.id}`;
+  const size = step.bytes ?? 0;
+  if (size === 0) return html`<p class="empty">The value is empty.</p>`;
+  if (step.preview && size <= maxValueText) {
+    return html`<${TextPreview} url=${url} blob=${{ bytes: size }} what=${`value of ${plain(step.name)}, ${step.event}`} limit=${maxValueText} format=${formatValue} />`;
+  }
+  return html`<p class="empty">Only text of up to ${bytes(maxValueText)} is shown. <a href=${url} download="">Download ${bytes(size)}</a></p>`;
 }
 
 /** @param {{url: string, what: string}} props */

@@ -10,7 +10,7 @@ import { LiveText } from "./livetext.js";
 import { Logs } from "./logs.js";
 import { Card, commandLine, Copy, errorText, Facts, nodeFlag, Problem, quote, State, text, Track } from "./parts.js";
 import { Content } from "./preview.js";
-import { AnswerButtons, Children, Steps } from "./steps.js";
+import { AnswerButtons, Children, RedoButtons, Steps } from "./steps.js";
 
 /** Returns a job's finished and stopped attempts, oldest first, each with its number and its state. */
 function attemptsOf(j) {
@@ -76,7 +76,7 @@ function Behind({ j }) {
 
 function factsOf(j) {
   const last = ended(j) ? j.tries?.at(-1) : null;
-  const runAt = j.waits_for && !j.waits_for.answers ? null : j.run_at; // a wait for children has no deadline
+  const runAt = j.waits_for ? j.waits_for.until : j.run_at;
   const delayLabel = j.waits_for ? "Waits until" : "Runs at";
   return [
     ["Kind", html`<a href=${kindURL(j.kind)}>${j.kind}</a>`],
@@ -116,7 +116,8 @@ function Failure({ j }) {
   return html`<p class="name">${errorText(j.error)}</p>
     <p>${isErrorPage && html`<strong class="warn">▲ The input looks like HTML. </strong>`}
       ${group && html`<${Verdict} g=${group} /> ${group.jobs > 1 && html`<a href=${jobsURL({ ...sameError, state: "failed" })}>${count(group.jobs - 1)} more with a similar error</a>`}`}</p>
-    ${!canRetry(j) && (!group || canRetry(group)) && html`<p>${sameCommand}</p>`}`;
+    ${!canRetry(j) && (!group || canRetry(group)) && html`<p>${sameCommand}</p>`}
+    ${j.parent && html`<p>If <a href=${"#/job/" + j.parent}>its parent</a> has failed, retry the parent, which also retries its failed children. Retrying only this job leaves the parent failed.</p>`}`;
 }
 
 /** job comes from the event stream; why is the rendered explanation. */
@@ -126,21 +127,22 @@ export function Task({ job, why }) {
   const isCurrent = details?.state === job.state && details.finished_at === job.finished_at;
   const j = isCurrent ? { ...details, delayed: undefined, run_at: undefined, waits_for: undefined, ...job } : job;
   const failed = j.state === "failed" && !j.purged, target = { ids: [j.id], states: ended(j) ? [j.state] : undefined };
-  const isUnstarted = !j.tries && !j.stopped && (j.delayed || j.state === "cancelled" && !j.attempts);
-  const lastError = !ended(j) && j.tries?.at(-1).error;
+  const isUnstarted = !j.tries && !j.stopped && !j.waits_for && (j.delayed || j.state === "cancelled" && !j.attempts);
+  const lastError = !ended(j) && !j.waits_for && j.tries?.at(-1).error;
   return html`<section class=${"card live" + (failed ? " forecast bad" : "")} id="job" aria-label="The job">
       <div class="split"><div><h2 class="title">${j.name ? text(j.name) : j.kind + " job"}</h2>
-        <p class="sub status"><${State} state=${j.state} delayed=${j.delayed} />${j.purged && " and purged"} ID <code>${j.id}</code> <${Copy} text=${j.id} what="the ID" /></p></div>
-        <span class="group">${failed && canRetry(j) && html`<button class="primary" onClick=${onFirstClick(() => retryJob(j.id))}>Retry</button>`}
+        <p class="sub status"><${State} state=${j.state} delayed=${j.delayed} waitsFor=${j.waits_for} />${j.purged && " and purged"} ID <code>${j.id}</code> <${Copy} text=${j.id} what="the ID" /></p></div>
+        <span class="group">${failed && canRetry(j) && html`<button class=${j.parent ? "" : "primary"} onClick=${onFirstClick(() => retryJob(j.id))}>Retry</button>`}
+          ${failed && html`<${RedoButtons} job=${j} />`}
           <${AnswerButtons} job=${j} />
           ${waitsForTime(j) && !j.waits_for && html`<button class="primary" onClick=${onFirstClick(() => runNow(j))}>Run now</button>`}
           ${!j.purged && html`<button onClick=${() => confirmAction(ended(j) ? "purge" : "cancel", target, [j])}>${ended(j) ? "Purge…" : "Cancel…"}</button>`}</span></div>
       <div class="say">${(!ended(j) || j.state === "cancelled") && why}${lastError && html`<p class="clamp">Last error: ${errorText(lastError)}</p>`}${!ended(j) && j.behind > 0 && html`<${Behind} j=${j} />`}${j.state === "leased" && j.progress && html`<progress value=${j.progress} aria-label="Progress" />`}${failed && html`<${Failure} j=${j} />`}</div>
       <${Problem} error=${error} /><${Facts} of=${factsOf(j)} look="meta" />
     </section>
+    ${details?.steps && html`<${Steps} job=${j} latest=${details} />`}
+    ${details?.children && html`<${Children} id=${j.id} totals=${details.children} />`}
     <div class="pairs">
-      ${j.steps && html`<${Steps} steps=${j.steps} total=${j.step_count} />`}
-      ${j.children && html`<${Children} id=${j.id} totals=${j.children} />`}
       ${hasInput(j) && html`<${Content} job=${j.id} what="input" blob=${j.input} />`}
       ${j.output && html`<${Content} job=${j.id} what="output" blob=${j.output} missing=${whyNoOutput(j)} />`}
       ${!isUnstarted && !isPrivate() && html`<${LiveText} job=${j} />`}

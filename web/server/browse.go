@@ -39,6 +39,8 @@ type Browser interface {
 	Timeline(ctx context.Context, q api.TimelineQuery) (api.Timeline, error)
 	Activity(ctx context.Context, kind string, span, step time.Duration) (api.KindActivity, error)
 	Details(ctx context.Context, v *jobs.View) (api.JobDetails, error)
+	// StepsBefore returns the Steps and StepCount of a job's details as they were before one of its steps.
+	StepsBefore(ctx context.Context, v *jobs.View, before jobs.ID) ([]api.StepEvent, int, error)
 	// Previews returns the start of each job's input, if that is a small text and the caller may see the job.
 	Previews(ctx context.Context, ids []jobs.ID) (map[jobs.ID]string, error)
 	// Logs returns a job's stdout and stderr after a cursor. UploadLog supplies a live log.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"math"
 	"net/http"
 
 	"workmanager/jobs"
@@ -13,10 +14,14 @@ const maxListedChildren = 100
 
 // children serves GET /v1/jobs/{id}/children.
 func (s *stepServer) children(w http.ResponseWriter, p *params, parent *jobs.Job) error {
+	offset := p.number("offset", 0, 0, math.MaxInt32)
+	if err := p.problems.err(); err != nil {
+		return err
+	}
 	if err := s.transport.allowanceOf(w, p.r).Reserve(p.r.Context(), maxListedChildren*jobItemBytes); err != nil {
 		return err
 	}
-	page, total, err := s.steps.Children(p.r.Context(), parent, maxListedChildren)
+	page, total, err := s.steps.Children(p.r.Context(), parent, offset, maxListedChildren)
 	if err != nil {
 		return err
 	}

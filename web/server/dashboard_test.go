@@ -284,7 +284,7 @@ func TestLibraries(t *testing.T) {
 // TestDashboard_is_small bounds what a browser loads for the page. It counts the bytes that a node sends, since
 // their compressed size, about 95 kB, depends on the compressor.
 func TestDashboard_is_small(t *testing.T) {
-	const most = 265_000
+	const most = 280_000
 	sum := 0
 	for _, name := range assetNames(t) {
 		switch path.Base(name) {

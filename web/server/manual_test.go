@@ -111,7 +111,7 @@ func TestManual_keepsReleasedAnchors(t *testing.T) {
 
 func TestManual_servesImagesWithTheirTypes(t *testing.T) {
 	h := pageServer(t, fixedStatus{})
-	for name, want := range map[string]string{"dashboard.png": "image/png", "design.svg": "image/svg+xml"} {
+	for name, want := range map[string]string{"approval.png": "image/png", "dashboard.png": "image/png", "design.svg": "image/svg+xml"} {
 		if got := get(h, "GET", "/docs/"+name).Header.Get("Content-Type"); got != want {
 			t.Errorf("%s has the type %q, want %q", name, got, want)
 		}

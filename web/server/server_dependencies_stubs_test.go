@@ -45,6 +45,10 @@ func (emptyBrowser) Totals(context.Context, jobs.Filter) (jobs.Totals, error) {
 	return jobs.Totals{}, nil
 }
 
+func (emptyBrowser) StepsBefore(context.Context, *jobs.View, jobs.ID) ([]api.StepEvent, int, error) {
+	return nil, 0, nil
+}
+
 func (emptyBrowser) Details(context.Context, *jobs.View) (api.JobDetails, error) {
 	return api.JobDetails{}, nil
 }

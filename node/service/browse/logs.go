@@ -257,8 +257,9 @@ func mergeAttempts(ours, theirs []liveAttempt) []liveAttempt {
 func (b *Browser) finishAttempt(ctx context.Context, v *jobs.View, c *logCursor, out *api.JobLogs) error {
 	try, tryAt := lastTry(v.Task)
 	lease := lastEndedLease(v)
-	// A completed job has no error to show, even if its last recorded attempt is a lost lease.
-	if v.Rank == jobs.Completed {
+	// A completed job has no error to show, even if its last recorded attempt is a lost lease. Nor has a job that waits,
+	// whose last attempt is not recorded.
+	if v.Rank == jobs.Completed || v.Task.WaitsFor() != nil {
 		try = jobs.Try{}
 	} else if tryAt == c.TryAt || lease < c.Attempt.Lease {
 		return nil

@@ -35,9 +35,9 @@ func (s *Steps) Adopt(ctx context.Context, spec *jobs.TaskSpec, key string) erro
 	return err
 }
 
-// Children returns up to limit children of a job, and their total.
-func (s *Steps) Children(ctx context.Context, parent *jobs.Job, limit int) ([]jobs.View, int, error) {
-	rows, total, err := s.steps.Children(ctx, parent.ID, limit)
+// Children returns up to limit children of a job from an offset on, and their total.
+func (s *Steps) Children(ctx context.Context, parent *jobs.Job, offset, limit int) ([]jobs.View, int, error) {
+	rows, total, err := s.steps.Children(ctx, parent.ID, offset, limit)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -15,6 +15,7 @@
 //	limits.go         the limits of kinds; pause.go has pauses
 //	explain.go        explains a hash job; explain_program.go explains a program job
 //	explain_blocked.go  explains a job whose label is full, or whose kind is snoozed
+//	explain_wait.go   explains a job that sleeps, or waits for answers or children
 //	explain_group.go  why a job is held; blobs.go names a missing blob
 //	cron.go           the schedule of a job, and the schedules that are failing
 //	failing.go        the kinds whose latest jobs have all failed, and the workers that are set aside

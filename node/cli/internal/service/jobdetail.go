@@ -12,6 +12,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/node/internal/display"
+	"workmanager/node/service/status"
 	"workmanager/web/api"
 	"workmanager/web/api/wire"
 	"workmanager/web/client"
@@ -126,7 +127,7 @@ func describeDelay(t *jobs.Task) string {
 	case t.Phase == jobs.Scheduled:
 		return "scheduled for " + due
 	case t.WaitsFor() != nil:
-		return describeWait(t.WaitsFor(), due)
+		return display.Printable(status.DescribeWait(t.WaitsFor(), formatLocalTime(t.WaitsFor().Until, time.TimeOnly)))
 	case t.Snoozed:
 		return "snoozed until " + due
 	case len(t.Tries) > 0:
