@@ -54,7 +54,7 @@ import { Client } from "./workmanager.mjs";
 await new Client().work("js", (job) => { appendFileSync("started", job.input); return setTimeout(50, ""); }, { concurrency: 4 });`,
 }
 
-// The pair is upgraded and then rolled back, one node at a time.
+// The pair is upgraded and then rolled back, one node at a time. Agents wait through each stop and each start.
 //
 // Guarantee: deployment.
 func TestUpgrade_clientsAndWorkersOfTheLastReleaseLoseAndRepeatNoJob(t *testing.T) {
@@ -89,7 +89,11 @@ func TestUpgrade_clientsAndWorkersOfTheLastReleaseLoseAndRepeatNoJob(t *testing.
 	launch("node", "work.mjs")
 	submitters := []*harness.Process{launch("sh", "submit.sh", released), launch("python3", "submit.py"), launch("node", "submit.mjs")}
 
-	awaitWork := func() {
+	agents := startAgents(t, dir, launch)
+
+	awaitWork := func(at *harness.Node) {
+		agents.answer(at)
+		agents.submit(at)
 		for _, kind := range []string{"go", "py", "js"} {
 			count := func() int { return strings.Count(harness.ReadText(t, dir, "started"), kind) }
 			want := count() + 3
@@ -102,31 +106,34 @@ func TestUpgrade_clientsAndWorkersOfTheLastReleaseLoseAndRepeatNoJob(t *testing.
 		}
 	}
 	install := func(binary string) {
-		for _, n := range p.nodes() {
+		for i, n := range p.nodes() {
 			p.a.awaitStatus(http.StatusOK, "/readyz?sync=true")
 			p.b.awaitStatus(http.StatusOK, "/readyz?sync=true")
 			n.Stop()
-			awaitWork()
+			awaitWork(p.nodes()[1-i].Node)
 
 			n.binary = binary
 			n.up()
 			n.awaitStatus(http.StatusOK, "/readyz?sync=true")
-			awaitWork()
+			awaitWork(n.Node)
 		}
 	}
-	awaitWork()
+	awaitWork(p.a.Node)
 	install(harness.Binary)
 	install(released)
+	agents.answer(p.a.Node)
 
 	harness.WriteText(t, filepath.Join(dir, "stop"), "")
 	for _, submitter := range submitters {
 		submitter.MustSucceed()
 	}
-	submitted := readLog("submitted")
+	submitted := append(readLog("submitted"), agents.check()...)
+	slices.Sort(submitted)
+	total := len(submitted) + len(agents.inputs)
 	for _, n := range p.nodes() {
 		harness.Poll(t, convergeTimeout, "every job is completed at node "+n.label, func() string {
-			if got := n.Status().AllKinds.Jobs; got.Completed != int64(len(submitted)) {
-				return fmt.Sprintf("%+v, want %d completed", got, len(submitted))
+			if got := n.Status().AllKinds.Jobs; got.Completed != int64(total) {
+				return fmt.Sprintf("%+v, want %d completed", got, total)
 			}
 			return ""
 		})
