@@ -5,9 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -86,9 +84,6 @@ func (s *server) routes() map[string]http.HandlerFunc {
 		"GET /peer/jobs/{id}":   s.serveFind,
 	}
 }
-
-// Patterns returns the patterns of the routes between nodes.
-func Patterns() []string { return slices.Sorted(maps.Keys((*server)(nil).routes())) }
 
 // checkCertificate rejects a request over TLS whose certificate does not belong to the claimed node.
 // The server that mounts Handler must have verified that the certificate belongs to this pair.

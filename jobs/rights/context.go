@@ -49,35 +49,13 @@ func Serves(ctx context.Context, kind string) bool {
 	return slices.Contains(Of(ctx).Serves, kind)
 }
 
-// WithEnrolled marks ctx as belonging to an enrolled worker, which may run registered programs.
-// Only this project's tests call it.
-func WithEnrolled(ctx context.Context) context.Context { return WithWorker(ctx, "") }
-
-// WithWorker is like WithEnrolled, and also records the worker's name.
-func WithWorker(ctx context.Context, name string) context.Context {
-	r := Of(ctx)
-	r.IsEnrolled = true
-	r.Worker = name
-	return With(ctx, r)
-}
-
-// Enrolled reports whether ctx comes from WithEnrolled or WithWorker.
+// Enrolled reports whether the caller is an enrolled worker.
 func Enrolled(ctx context.Context) bool { return Of(ctx).IsEnrolled }
 
-// WorkerOf returns the name given to WithWorker, or "".
+// WorkerOf returns the name of the calling worker, or "".
 func WorkerOf(ctx context.Context) string { return Of(ctx).Worker }
 
-// WithFleetWorker is like WithWorker for a worker that the fleet has started, which may run handler programs.
-// Only this project's tests call it.
-func WithFleetWorker(ctx context.Context, name string) context.Context {
-	r := Of(ctx)
-	r.IsEnrolled = true
-	r.IsFleetWorker = true
-	r.Worker = name
-	return With(ctx, r)
-}
-
-// IsFleetWorker reports whether ctx comes from WithFleetWorker.
+// IsFleetWorker reports whether the caller is a worker that the fleet has started.
 func IsFleetWorker(ctx context.Context) bool { return Of(ctx).IsFleetWorker }
 
 // Restrict restricts a filter to the jobs visible to the caller in ctx, and returns false if no job can match.

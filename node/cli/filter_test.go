@@ -16,9 +16,9 @@ func TestErrorFilter_emptyResultPointsToRetryingJobs(t *testing.T) {
 		case r.Method == http.MethodPost:
 			io.WriteString(w, `{"jobs":0,"ended":true}`)
 		case query.Get("state") == "retrying" && query.Get("error") == "token":
-			io.WriteString(w, `{"jobs":[],"totals":{},"matched":{"jobs":1},"filters":["error","state"]}`)
+			io.WriteString(w, `{"jobs":[],"totals":{},"matched":{"jobs":1}}`)
 		default:
-			io.WriteString(w, `{"jobs":[],"totals":{},"matched":{"jobs":0},"filters":["error","state"]}`)
+			io.WriteString(w, `{"jobs":[],"totals":{},"matched":{"jobs":0}}`)
 		}
 	}))
 	defer node.Close()

@@ -25,7 +25,7 @@ func TestWork_ownCommandGetsTheEnvironmentWithoutTheWorkersSettings(t *testing.T
 	c := startNode(t)
 	const script = `echo "$DRY_RUN,$WORKMANAGER_TOKEN,$WORKMANAGER_JOB_ATTEMPT,$WORKMANAGER_JOB_ID"`
 	startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
-		return Work(ctx, cfg, c, []Kind{{"own", script}, {Name: "sh"}})
+		return Work(ctx, cfg, c, []Kind{{"own", script}, {Name: "sh"}}, Options{})
 	})
 
 	for want, task := range map[string]client.Task{"yes,,1,": {Kind: "own"}, ",,1,": shell(script)} {
@@ -49,7 +49,7 @@ func TestWork_stoppingWorkerReleasesOnlyAProgramThatASignalHasEnded(t *testing.T
 
 		leasing, stopLeasing := context.WithCancel(t.Context())
 		w := startWorker(t, func(_ context.Context, cfg hashworker.Config) error {
-			return WorkWith(leasing, cfg, c, []Kind{{kind, gatedProgram(g) + ending}}, Options{ShutdownTimeout: time.Minute})
+			return Work(leasing, cfg, c, []Kind{{kind, gatedProgram(g) + ending}}, Options{ShutdownTimeout: time.Minute})
 		})
 		awaitFile(t, string(g)+".runs")
 		stopLeasing()
@@ -100,7 +100,7 @@ func TestWork_finishedJobOutlastsAnOutageBeyondTheCutoffTimeout(t *testing.T) {
 	id := submit(t, c, client.Task{Kind: "pay"})
 	startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
 		cfg.CutoffTimeout = time.Millisecond
-		return WorkWith(ctx, cfg, cl, []Kind{{"pay", gatedProgram(g) + "echo paid"}}, Options{OutlastsOutages: true})
+		return Work(ctx, cfg, cl, []Kind{{"pay", gatedProgram(g) + "echo paid"}}, Options{OutlastsOutages: true})
 	})
 	awaitFile(t, string(g)+".runs")
 

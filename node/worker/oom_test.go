@@ -236,7 +236,7 @@ func TestOOM_programCostsASlotUnlessTheWorkerHasKilledIt(t *testing.T) {
 			c, g := startNodeWithStoppedClock(t), newGate(t)
 			kinds := []Kind{{"a", "echo $$ >>'" + string(g) + ".runs'; sleep 600"}, {"b", tt.script}}
 			w := startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
-				return WorkWith(ctx, cfg, c, kinds, risingCounter())
+				return Work(ctx, cfg, c, kinds, risingCounter())
 			})
 			submit(t, c, fakeJob())
 			g.awaitRuns(t, 1)

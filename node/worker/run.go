@@ -78,7 +78,7 @@ func Run(parent context.Context, cfg Config) (err error) {
 			err = requireTokens(ctx, cl)
 		}
 		if err == nil {
-			err = WorkWith(ctx, cfg.Config, cl, cfg.Kinds, cfg.Options)
+			err = Work(ctx, cfg.Config, cl, cfg.Kinds, cfg.Options)
 		}
 		if !cfg.Programs || jobs.CodeOf(err) != jobs.CodeForbidden || cl.Token == "" {
 			return err

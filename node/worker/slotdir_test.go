@@ -105,7 +105,7 @@ func TestWork_slotKeepsAnUnchangedFile(t *testing.T) {
 	c := startNode(t)
 	startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
 		cfg.Cores = 1
-		return Work(ctx, cfg, c, []Kind{{}})
+		return Work(ctx, cfg, c, []Kind{{}}, Options{})
 	})
 	task := shell(`echo "$PWD"; ls; touch left`)
 	task.Files = []client.TaskFile{attach(t, c, "model", "weights")}

@@ -83,15 +83,9 @@ func (o Options) withGrace(ctx context.Context) (context.Context, context.Cancel
 	}
 }
 
-// Work runs jobs of the given kinds, in one slot per core, until ctx is done or a timeout of cfg
-// has passed.
-func Work(ctx context.Context, cfg hashworker.Config, cl *client.Client, kinds []Kind) error {
-	return WorkWith(ctx, cfg, cl, kinds, Options{})
-}
-
-// WorkWith runs jobs of the given kinds with the options o, in one slot per core, until ctx is done
+// Work runs jobs of the given kinds with the options o, in one slot per core, until ctx is done
 // or a timeout of cfg has passed.
-func WorkWith(ctx context.Context, cfg hashworker.Config, cl *client.Client, kinds []Kind, o Options) error {
+func Work(ctx context.Context, cfg hashworker.Config, cl *client.Client, kinds []Kind, o Options) error {
 	w := &programWorker{log: cfg.Log, client: cl, name: cfg.Name, kinds: kinds, options: o}
 	return w.work(ctx, cfg, w.runSlots)
 }

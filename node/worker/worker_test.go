@@ -119,7 +119,7 @@ func shell(script string) client.Task {
 func TestWork_fixedCommandTakesOnlyTheInput(t *testing.T) {
 	c := startNode(t)
 	startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
-		return Work(ctx, cfg, c, []Kind{{"other", "false"}, {"upper", `tr a-z A-Z; printf %s "$*"; touch scratch`}})
+		return Work(ctx, cfg, c, []Kind{{"other", "false"}, {"upper", `tr a-z A-Z; printf %s "$*"; touch scratch`}}, Options{})
 	})
 	if out, stderr, reason := runTask(t, c, client.Task{Kind: "upper", Input: client.Bytes([]byte("abc"))}); out != "ABC" || stderr+reason != "" {
 		t.Errorf("got %q, %q, %q", out, stderr, reason)
@@ -135,7 +135,9 @@ func TestWork_fixedCommandTakesOnlyTheInput(t *testing.T) {
 func TestWork_clientCommands(t *testing.T) {
 	t.Setenv("SECRET", "of the worker")
 	c := startNodeWithStoppedClock(t)
-	startWorker(t, func(ctx context.Context, cfg hashworker.Config) error { return Work(ctx, cfg, c, []Kind{{}}) })
+	startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
+		return Work(ctx, cfg, c, []Kind{{}}, Options{})
+	})
 	for _, test := range []struct {
 		name                   string
 		task                   client.Task
@@ -220,7 +222,9 @@ func TestWorker_namesAKilledChildThatHeldNoStream(t *testing.T) {
 
 func TestWork_stoppedWorkerReleasesItsJob(t *testing.T) {
 	c := startNode(t)
-	work := func(ctx context.Context, cfg hashworker.Config) error { return Work(ctx, cfg, c, []Kind{{}}) }
+	work := func(ctx context.Context, cfg hashworker.Config) error {
+		return Work(ctx, cfg, c, []Kind{{}}, Options{})
+	}
 	first, mark := startWorker(t, work), filepath.Join(t.TempDir(), "started")
 	task := shell(`test -e ` + mark + ` && exec echo whole; trap "exit 0" TERM; echo half; sleep 600 & touch ` + mark + `; wait`)
 	task.Key = "once"

@@ -125,7 +125,7 @@ func TestWorker_listsFixedCommandsOrFallsBack(t *testing.T) {
 		c := startNode(t)
 		counted, counts := countRequests(t, c, refusesLists)
 		w := startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
-			return Work(ctx, cfg, counted, []Kind{{"a", "echo A"}, {Name: "echo"}, {"b", "echo B"}})
+			return Work(ctx, cfg, counted, []Kind{{"a", "echo A"}, {Name: "echo"}, {"b", "echo B"}}, Options{})
 		})
 		for kind, want := range map[string]string{"a": "A\n", "b": "B\n", "echo": "\n"} {
 			if out, _, reason := runTask(t, c, client.Task{Kind: kind}); out != want {

@@ -21,7 +21,9 @@ func TestWork_ownFaultIsNoAttempt(t *testing.T) {
 	tier.Long(t)
 	c, temp, mark := startNode(t), t.TempDir(), filepath.Join(t.TempDir(), "once")
 	t.Setenv("TMPDIR", temp)
-	w := startWorker(t, func(ctx context.Context, cfg hashworker.Config) error { return Work(ctx, cfg, c, []Kind{{}}) })
+	w := startWorker(t, func(ctx context.Context, cfg hashworker.Config) error {
+		return Work(ctx, cfg, c, []Kind{{}}, Options{})
+	})
 	deleteTemp := "rm -r " + temp + "/workmanager-jobs-*; "
 	for _, script := range []string{
 		"test -e " + mark + " || { touch " + mark + "; " + deleteTemp + "exit 1; }; echo ok", // during a job

@@ -209,8 +209,8 @@ check_releases() {
 	for node in a b; do
 		has "$node" running || continue
 		case $(surveyed "$node" release) in
-		'' | 0.[0-9].* | 0.1[0-8].*)
-			failed "node $node runs a release before 0.19.0. Upgrade to 0.19.0 first, with its own setup. Or run 'sudo systemctl stop workmanager' on node b, then on node a, and run setup again"
+		'' | 0.[0-9].* | 0.1[0-9].*)
+			failed "node $node runs a release before 0.20.0. Upgrade to 0.20.0 first, with its own setup. Or run 'sudo systemctl stop workmanager' on node b, then on node a, and run setup again"
 			;;
 		esac
 	done

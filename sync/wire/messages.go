@@ -15,8 +15,8 @@ import (
 // Protocol versions. Fields are only ever added, each with a new key and a zero value that
 // preserves the earlier meaning. A release raises ProtoMax, so that later ones can recognize it.
 const (
-	ProtoMin = 8 // the highest version of 0.19.0
-	ProtoMax = 9
+	ProtoMin = 9 // the highest version of 0.20.0
+	ProtoMax = 10
 )
 
 // Identity identifies a node in every request and reply.

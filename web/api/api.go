@@ -17,8 +17,6 @@ const (
 
 	// HeaderHeaders has a job's headers in a request whose body is the job's input. It is form-encoded: a=b&c=d.
 	HeaderHeaders = "Workmanager-Headers"
-	// HeaderHeadersStored answers every batch, and a single job that has headers. It is always "true".
-	HeaderHeadersStored = "Workmanager-Headers-Stored"
 
 	// HeaderFollowUp is "true" in a submit or an upload by a running job, which may then pass the limits a little.
 	HeaderFollowUp = "Workmanager-Follow-Up"
@@ -319,7 +317,6 @@ type JobList struct {
 	Totals *Totals `json:"totals,omitempty"` // counts for the filter, ignoring its state; only on the first page of a filtered or sorted list
 	Sort   string  `json:"sort,omitempty"`   // echoes the sort parameter
 
-	Filters []string `json:"filters,omitempty"` // see JobFilter.Names
 	Matched *Matched `json:"matched,omitempty"` // only on the first page
 }
 

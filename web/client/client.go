@@ -26,7 +26,7 @@ import (
 )
 
 // Version is the number of the release that this package belongs to.
-const Version = "0.20.0"
+const Version = "0.21.0"
 
 // Client calls one node or both nodes of a pair. Only URLs is required. A Client is
 // safe for concurrent use; its fields must not change after the first call.

@@ -7,10 +7,7 @@ import (
 	"workmanager/web/api"
 )
 
-type failuresRequest struct {
-	groupRequest
-	applied []string // the names of the filters that were applied, which the response lists
-}
+type failuresRequest struct{ groupRequest }
 
 func (q *failuresRequest) read(p *params) error {
 	in := p.filter()
@@ -20,13 +17,10 @@ func (q *failuresRequest) read(p *params) error {
 		p.problems.add(jobs.Invalid("query", "state", "value_error.const", "%s jobs have no error; give the state failed or retrying", jobs.Clip(in.State)))
 	}
 
-	q.applied = in.Names()
 	return q.groupRequest.read(p)
 }
 
 // listFailures serves GET /v1/failures.
 func (s *browseServer) listFailures(ctx context.Context, req failuresRequest) (api.FailureList, error) {
-	list, err := groupHandler(s.browser, Browser.Failures)(ctx, req.groupRequest)
-	list.Filters = req.applied
-	return list, err
+	return groupHandler(s.browser, Browser.Failures)(ctx, req.groupRequest)
 }

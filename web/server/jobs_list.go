@@ -121,7 +121,7 @@ func (s *jobServer) listByIDSuffix(ctx context.Context, req listRequest) (api.Jo
 		find = s.browser.NewestJobWithIDSuffix
 	}
 	found, err := find(ctx, req.idSuffix)
-	list := api.JobList{Jobs: make([]api.Job, len(found)), Filters: []string{idSuffixParam}}
+	list := api.JobList{Jobs: make([]api.Job, len(found))}
 	for i, v := range found {
 		list.Jobs[i] = wire.JobOf(v)
 	}

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -25,7 +26,6 @@ import (
 	"workmanager/node"
 	"workmanager/node/service/keys"
 	"workmanager/node/tests/nodetest"
-	peersync "workmanager/sync"
 	"workmanager/web/client"
 	"workmanager/web/server"
 )
@@ -403,7 +403,14 @@ func TestRights(t *testing.T) {
 			routes = append(routes, pattern)
 		}
 	}
-	routes = append(append(routes, peersync.Patterns()...), "POST /peer/nosuch")
+	peerRoutes := regexp.MustCompile(`[A-Z]+ /peer/[^" ]+":`).FindAllString(string(jobstest.Must(os.ReadFile("../../sync/serve.go"))), -1)
+	if len(peerRoutes) == 0 {
+		t.Fatal("sync/serve.go has no table of routes")
+	}
+	for _, key := range peerRoutes {
+		routes = append(routes, strings.TrimSuffix(key, `":`))
+	}
+	routes = append(routes, "POST /peer/nosuch")
 	slices.SortStableFunc(routes, func(a, b string) int { // what ends a login comes last
 		return cmp.Compare(strings.Count(a, "/logout"), strings.Count(b, "/logout"))
 	})

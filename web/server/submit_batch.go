@@ -155,7 +155,6 @@ func (s *submitServer) batch(w http.ResponseWriter, r *http.Request) error {
 	h["Content-Type"] = headerNDJSON
 	h["Cache-Control"] = headerNoStore
 	h[api.HeaderBatch] = headerBatchJobs
-	s.setHeadersStored(h)
 	h["X-Accel-Buffering"] = headerNoBuffer
 
 	b.ctx, b.stop = context.WithCancel(r.Context())

@@ -57,7 +57,6 @@ func (b *batchRequest) serveJobs(w http.ResponseWriter, r *http.Request, isOrder
 	h["Content-Type"] = headerNDJSON
 	h["Cache-Control"] = headerNoStore
 	h[api.HeaderBatch] = headerBatchJobs
-	b.s.setHeadersStored(h)
 	h.Set("Content-Length", strconv.Itoa(len(replies)))
 	b.s.transport.send(w, r, replies) // a disconnected client resends its jobs
 	return nil

@@ -61,24 +61,9 @@ func (p *params) mergeHeaders(sub *submission) {
 	p.problems.add(jobs.CheckHeaders("header", headers))
 }
 
-// reportHeaders reports, in the response to a single job, whether its headers were stored.
-func (s *submitServer) reportHeaders(w http.ResponseWriter, r *http.Request, sub *submission) {
-	switch {
-	case len(sub.Headers) > 0:
-		s.setHeadersStored(w.Header())
-	case !sub.isProgram:
-		warnOfIgnoredHeaders(w, r, "a hash job has no headers")
-	}
-}
-
 // warnOfIgnoredHeaders adds a warning with the given reason, if the request has api.HeaderHeaders.
 func warnOfIgnoredHeaders(w http.ResponseWriter, r *http.Request, reason string) {
 	if r.Header.Get(api.HeaderHeaders) != "" {
 		warn(w, api.HeaderHeaders+" was ignored; "+reason)
 	}
-}
-
-// setHeadersStored sets the header without which a client of 0.18.0 warns that the headers are lost.
-func (s *submitServer) setHeadersStored(h http.Header) {
-	h.Set(api.HeaderHeadersStored, "true")
 }

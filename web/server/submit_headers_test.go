@@ -69,7 +69,7 @@ func TestJobHeaders_reachTheLeaseFromEveryRoute(t *testing.T) {
 			{"POST", "/v1/jobs/batch?jobs=true", string(job) + "\n", nil},
 		} {
 			status, head, body := o.ask("alice", c.method, c.path, c.body, c.header...)
-			if head.Get(api.HeaderHeadersStored) != "true" {
+			if status/100 != 2 && status != http.StatusGatewayTimeout { // wait=0 ends before the job
 				t.Fatalf("%s: %d %v %s", c.path, status, head, body)
 			}
 			leased := o.leaseOne("w1", "prog")

@@ -214,7 +214,9 @@ func (s *submitServer) enqueueOne(w http.ResponseWriter, r *http.Request, sub *s
 	if err != nil {
 		return jobs.Outcome{}, err
 	}
-	s.reportHeaders(w, r, sub)
+	if !sub.isProgram {
+		warnOfIgnoredHeaders(w, r, "a hash job has no headers")
+	}
 	return out[0], out[0].Err
 }
 

@@ -325,9 +325,6 @@ func (m *filterModel) checkList(f api.JobFilter, order string) {
 		after := page.Cursor
 		page = api.JobList{}
 		m.request("GET", fmt.Sprintf("/v1/jobs?%s&order=%s&limit=%d&after=%s", queryOf(f), order, 2+len(want)/2, after), nil, &page)
-		if !slices.Equal(page.Filters, f.Names()) {
-			m.t.Fatalf("%s: the node confirms %q", queryOf(f), page.Filters)
-		}
 		for _, j := range page.Jobs {
 			if !j.Purged {
 				got = append(got, j.ID)
@@ -373,8 +370,8 @@ func (m *filterModel) checkFailures(f api.JobFilter) {
 			m.t.Fatalf("%s: the kinds of %q do not add up", queryOf(f), failure.ErrorKey)
 		}
 	}
-	if !maps.Equal(got, want) || !slices.Equal(list.Filters, f.Names()) {
-		m.t.Fatalf("%s: failures %v with the filters %q, want %v", queryOf(f), got, list.Filters, want)
+	if !maps.Equal(got, want) {
+		m.t.Fatalf("%s: failures %v, want %v", queryOf(f), got, want)
 	}
 }
 

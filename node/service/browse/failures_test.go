@@ -136,8 +136,8 @@ func TestFailures_sinceSelectsCountsAndExamples(t *testing.T) {
 				t.Errorf("%s: the example %q is not that of the most frequent kind", queryOf(c.filter), failure.ExampleError)
 			}
 		}
-		if !slices.Equal(got, c.want) || !slices.Equal(list.Filters, c.filter.Names()) {
-			t.Errorf("%s: status %d, %q with the filters %q; want %q", queryOf(c.filter), status, got, list.Filters, c.want)
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: status %d, %q; want %q", queryOf(c.filter), status, got, c.want)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/registry"
 	"workmanager/jobs/rights"
+	"workmanager/jobs/rights/rightstest"
 	"workmanager/jobs/store"
 )
 
@@ -37,7 +38,7 @@ func (f *fixture) replicate(id byte, name, version, client string, serves ...str
 
 // handlersOf returns the context of a fleet worker that leases for a client's handlers.
 func (f *fixture) handlersOf(client, worker string) context.Context {
-	return rights.WithView(rights.WithFleetWorker(f.t.Context(), worker), client)
+	return rights.WithView(rightstest.WithFleetWorker(f.t.Context(), worker), client)
 }
 
 func (f *fixture) leaseServed(client, worker string, wait time.Duration) []jobs.TaskLease {

@@ -11,6 +11,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/replica"
 	"workmanager/jobs/rights"
+	"workmanager/jobs/rights/rightstest"
 	peersync "workmanager/sync"
 )
 
@@ -88,8 +89,8 @@ func TestRights_otherCallersCannotUseALease(t *testing.T) {
 		ctx  context.Context
 		want string
 	}{
-		"owner": {anna, "anna's file"}, "operator": {ctx, "anna's file"}, "holder": {rights.WithWorker(ctx, "w"), "anna's file"},
-		"client": {ben, "not_found"}, "worker": {rights.WithWorker(ctx, "x"), "not_found"}, "--clients all": {rights.WithOwner(ctx, "ben"), "forbidden"},
+		"owner": {anna, "anna's file"}, "operator": {ctx, "anna's file"}, "holder": {rightstest.WithWorker(ctx, "w"), "anna's file"},
+		"client": {ben, "not_found"}, "worker": {rightstest.WithWorker(ctx, "x"), "not_found"}, "--clients all": {rights.WithOwner(ctx, "ben"), "forbidden"},
 	} {
 		f.want(name, read(f.File(c.ctx, l.Ticket, sum)), c.want)
 	}

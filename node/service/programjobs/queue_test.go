@@ -12,6 +12,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/registry"
 	"workmanager/jobs/rights"
+	"workmanager/jobs/rights/rightstest"
 	"workmanager/jobs/store"
 	"workmanager/node/service/hashjobs"
 	"workmanager/node/service/programjobs"
@@ -248,7 +249,7 @@ func TestBacklog_countsRegisteredKindsOnly(t *testing.T) {
 	jobstest.Check(t, f.queue.Instruct(ctx, ec2.Instructions{Drain: []string{"i-drains"}}))
 	jobstest.Check(t, f.queue.OrderQuarantine(ctx, "add", "i-wrong", "ops", "a test"))
 	for name, want := range map[string]bool{"i-drains": false, "i-wrong": false, "i-good": true} {
-		if l, err := f.Lease(rights.WithEnrolled(ctx), jobs.LeaseQuery{Worker: name, TTL: time.Hour}); err != nil || (l != nil) != want {
+		if l, err := f.Lease(rightstest.WithWorker(ctx, ""), jobs.LeaseQuery{Worker: name, TTL: time.Hour}); err != nil || (l != nil) != want {
 			t.Errorf("%s gets %v (%v)", name, l, err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/registry"
-	"workmanager/jobs/rights"
+	"workmanager/jobs/rights/rightstest"
 )
 
 // The rows are submitted directly, as replication would add them after a partition.
@@ -82,7 +82,7 @@ func TestPrograms_clientCannotChangeWhatRuns(t *testing.T) {
 		f.want(name, code(f.Allows(ctx, &c.order)), c.want)
 	}
 
-	worker := rights.WithWorker(ctx, "w")
+	worker := rightstest.WithWorker(ctx, "w")
 	_, err = f.Leased(worker, f.ask("w", time.Hour).Ticket)
 	if code(err) != jobs.CodeLeaseEnded || f.view(jobs.ID{1}).Rank != jobs.Failed {
 		t.Errorf("a job with variables that predates the registration: %v", err)

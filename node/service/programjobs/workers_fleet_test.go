@@ -7,6 +7,7 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/registry"
 	"workmanager/jobs/rights"
+	"workmanager/jobs/rights/rightstest"
 	peersync "workmanager/sync"
 )
 
@@ -17,7 +18,7 @@ func TestFleet_newJobConsidersOneOfManyIdleWorkers(t *testing.T) {
 	considered := &countingList{QuarantineList: workers.QuarantineList}
 	workers.QuarantineList = considered
 	p := f.polls()
-	p.ctx = rights.WithView(rights.WithFleetWorker(p.ctx, "any"), "web")
+	p.ctx = rights.WithView(rightstest.WithFleetWorker(p.ctx, "any"), "web")
 	p.start(slots(2000)...)
 	for id := range byte(3) {
 		considered.n.Store(0)
@@ -35,7 +36,7 @@ func TestFleet_jobWaitsBrieflyForAnEarlierWorkerAtThePeer(t *testing.T) {
 	_, err := f.Exchange(t.Context(), peersync.Dispatch{VacantWorkers: map[string][]string{"k,web": {"earlier"}}})
 	jobstest.Check(t, err)
 	p := f.polls()
-	p.ctx = rights.WithView(rights.WithFleetWorker(p.ctx, "any"), "web")
+	p.ctx = rights.WithView(rightstest.WithFleetWorker(p.ctx, "any"), "web")
 	p.start(slots(1)...)
 	j := f.submit(1, "web", "k")
 	p.awaitIdle(1)

@@ -13,6 +13,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/registry"
 	"workmanager/jobs/rights"
+	"workmanager/jobs/rights/rightstest"
 	"workmanager/web/api"
 )
 
@@ -40,8 +41,8 @@ func TestStatus_countsWorkerOnlyIfItGetsTheLease(t *testing.T) {
 		"bob":            func(f *fixture) (context.Context, string) { return f.asClient("bob"), "gzip" },
 		"alice any kind": func(f *fixture) (context.Context, string) { return f.asClient("alice"), "" },
 		"another kind":   func(f *fixture) (context.Context, string) { return f.t.Context(), "zip" },
-		"enrolled":       func(f *fixture) (context.Context, string) { return rights.WithEnrolled(f.t.Context()), "" },
-		"enrolled, gzip": func(f *fixture) (context.Context, string) { return rights.WithEnrolled(f.t.Context()), "gzip" },
+		"enrolled":       func(f *fixture) (context.Context, string) { return rightstest.WithWorker(f.t.Context(), ""), "" },
+		"enrolled, gzip": func(f *fixture) (context.Context, string) { return rightstest.WithWorker(f.t.Context(), ""), "gzip" },
 	}
 	needs := []jobs.Needs{{}, {Cores: 3}, {Memory: 1<<30 + 1}, {Arch: "arm64"}, {Arch: jobs.NoArch}}
 	for _, programCores := range []int{0, 1, 3} { // 0: not registered

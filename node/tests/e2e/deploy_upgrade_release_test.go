@@ -27,7 +27,7 @@ import (
 )
 
 // lastRelease is the commit of the last release.
-const lastRelease = "22520776"
+const lastRelease = "931c3ad1"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
 	tier.Long(t)
@@ -159,6 +159,7 @@ func TestUpgrade_finishesTheWorkOfOlderReleases(t *testing.T) {
 		{"0.16.0", "ff23bc86", releaseFeatures, []string{"--keep-inputs"}},
 		{"0.17.0", "6db6954d", releaseFeatures, []string{"--keep-inputs"}},
 		{"0.18.0", "9b260349", releaseFeatures, []string{"--keep-inputs"}},
+		{"0.19.0", "22520776", releaseFeatures, []string{"--keep-inputs"}},
 	} {
 		t.Run(tc.release, func(t *testing.T) {
 			t.Parallel()

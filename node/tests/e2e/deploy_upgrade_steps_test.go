@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"workmanager/jobs/jobstest"
 	"workmanager/web/api"
 )
 
@@ -35,27 +34,4 @@ func TestUpgrade_lastReleaseKeepsAndForwardsSteps(t *testing.T) {
 	if got := p.a.Job(child).Parent; got != job {
 		t.Errorf("the child has the parent %q, want %s", got, job)
 	}
-}
-
-func TestUpgrade_finishesThePurgesOfARollback(t *testing.T) {
-	p := besideLastRelease(t)
-	p.b.Stop()
-	job := p.a.SubmitWith("agent", "", "in")
-	child := savedID(p.a.Must(http.StatusCreated, "POST", "/v1/kinds/child/jobs?parent="+job, nil, api.HeaderIdempotencyKey, "k/0"))
-	for _, kind := range []string{"child", "agent"} {
-		lease, _ := p.a.Take(kind, "")
-		p.a.Must(http.StatusOK, "PUT", lease, strings.NewReader("secret"))
-	}
-
-	current := p.a.binary
-	p.a.Stop()
-	p.a.binary = p.b.binary
-	p.a.up()
-	p.a.Must(http.StatusOK, "DELETE", "/v1/jobs/"+job+"?purge=true", nil)
-	p.a.AwaitOutput(child, "secret")
-
-	p.a.Stop()
-	p.a.binary = current
-	p.a.up()
-	jobstest.Await(t, func() api.Job { return p.a.Job(child) }, func(j api.Job) bool { return j.Purged })
 }

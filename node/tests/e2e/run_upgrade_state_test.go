@@ -19,7 +19,7 @@ import (
 )
 
 // releasesWithRun are the releases that have `run`, oldest first. Each has an archive in testdata/run_state.
-var releasesWithRun = []string{"fdbaff22", "a0b27308", "facb47ac", "26caa0c4", "ef5a8a64", "8b53eec8", "35f7402f", "907c9abd", "1cbd74df", "72d05dab", "89e06f09", "bbbdfcd0", "edeed75c", "a8a76005", "ff23bc86", "6db6954d", "9b260349", "22520776"}
+var releasesWithRun = []string{"fdbaff22", "a0b27308", "facb47ac", "26caa0c4", "ef5a8a64", "8b53eec8", "35f7402f", "907c9abd", "1cbd74df", "72d05dab", "89e06f09", "bbbdfcd0", "edeed75c", "a8a76005", "ff23bc86", "6db6954d", "9b260349", "22520776", "931c3ad1"}
 
 // archivedJob is the program of archivedRuns. It logs its start, and fails for the input c until the file "free" exists.
 const archivedJob = `#!/bin/sh

@@ -99,7 +99,7 @@ const unwatchedFileScript = `
 func TestRun_carriesOverTheStateOfReleases(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	releases := []string{"fdbaff2", "a0b27308", releaseWithoutDoubts, firstReleaseWithDoubts, "8b53eec8", "35f7402f", "907c9abd", "1cbd74df", "72d05dab", "89e06f09", "bbbdfcd0", "edeed75c", "a8a76005", "ff23bc86", "6db6954d", "9b260349", lastRelease}
+	releases := []string{"fdbaff2", "a0b27308", releaseWithoutDoubts, firstReleaseWithDoubts, "8b53eec8", "35f7402f", "907c9abd", "1cbd74df", "72d05dab", "89e06f09", "bbbdfcd0", "edeed75c", "a8a76005", "ff23bc86", "6db6954d", "9b260349", "22520776", lastRelease}
 	withJournals, withResults, withDoubts := releases[1:], releases[2:], releases[3:]
 	withUnquotedLines := releases[1:slices.Index(releases, "9b260349")]
 	cases := map[string]struct {

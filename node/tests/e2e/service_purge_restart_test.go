@@ -129,10 +129,10 @@ func (s *scriptedActions) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	s.begun++
 	if s.begun == 1 {
-		fmt.Fprint(w, `{"id":"A","jobs":10,"changed":3,"skipped":0,"ended":false,"filters":["kind","label"]}`)
+		fmt.Fprint(w, `{"id":"A","jobs":10,"changed":3,"skipped":0,"ended":false}`)
 		return
 	}
-	fmt.Fprint(w, `{"id":"B","jobs":6,"changed":6,"skipped":0,"ended":true,"filters":["kind","label"]}`)
+	fmt.Fprint(w, `{"id":"B","jobs":6,"changed":6,"skipped":0,"ended":true}`)
 }
 
 func TestClients_repeatOnlyAnInterruptedPurgeOfALabel(t *testing.T) {

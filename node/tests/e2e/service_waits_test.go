@@ -153,20 +153,6 @@ func TestClients_thousandsOfWaitsOutlastTheLossOfANode(t *testing.T) {
 	check(inputs)
 }
 
-func TestClients_manyWaitsWorkAtTheLastRelease(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	p := idlePair(t, "--workers", "0")
-	p.a.binary = buildCommit(t, lastRelease)
-	p.a.up()
-	c := newGoClient(t, p.a.URL(""))
-	ids, inputs := submitNumbers(t, c, 100, jobs.AckLocal)
-
-	check := startOutputs(t, c, ids, "WORKMANAGER_NODE="+p.a.URL(""))
-	serveEcho(t, c, "x", func(client.Leased) {})
-	check(inputs)
-}
-
 // Guarantee: credentials.
 func TestClients_sharedWaitsSeeNoJobOfAnotherClient(t *testing.T) {
 	tier.Long(t)

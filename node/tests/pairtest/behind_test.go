@@ -14,7 +14,7 @@ import (
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/mutant"
 	"workmanager/jobs/registry"
-	"workmanager/jobs/rights"
+	"workmanager/jobs/rights/rightstest"
 	"workmanager/node/internal/hooks"
 	"workmanager/web/client"
 )
@@ -147,7 +147,7 @@ func (n *virtualNode) addProgram(name, version string) (jobs.Durability, error) 
 // hasProgram reports whether n's answer to a worker of the fleet is based on a copy that has NAME@VERSION.
 // Handler programs need keys, so the tests register sandboxed ones, which the answer itself omits.
 func (n *virtualNode) hasProgram(kind string) (bool, error) {
-	if _, err := n.tasks.Catalog.HandlerPrograms(rights.WithFleetWorker(n.p.ctx, "w")); err != nil {
+	if _, err := n.tasks.Catalog.HandlerPrograms(rightstest.WithFleetWorker(n.p.ctx, "w")); err != nil {
 		return false, err
 	}
 	all, err := n.tasks.Catalog.Programs(n.p.ctx)

@@ -8,7 +8,7 @@ import (
 
 	"workmanager/jobs"
 	"workmanager/jobs/registry"
-	"workmanager/jobs/rights"
+	"workmanager/jobs/rights/rightstest"
 	"workmanager/web/api"
 )
 
@@ -64,7 +64,7 @@ func (p *virtualPair) leaseAtBothNodes(count int) (leases []map[*virtualNode]str
 	p.sleep(3 * time.Second)
 	for _, n := range p.nodes() {
 		query := jobs.LeaseQuery{Worker: workerAt(n), TTL: time.Minute, Wait: time.Second, Max: count}
-		got, err := n.tasks.Dispatcher.LeaseMany(rights.WithFleetWorker(p.ctx, workerAt(n)), query)
+		got, err := n.tasks.Dispatcher.LeaseMany(rightstest.WithFleetWorker(p.ctx, workerAt(n)), query)
 		p.require(len(got) == count, "got %d leases and %v, want %d", len(got), err, count)
 		for _, l := range got {
 			leases[l.Job.ID[1]][n] = l.Ticket
@@ -82,6 +82,6 @@ func (n *virtualNode) deliverAs(worker, ticket string) error {
 }
 
 func (n *virtualNode) reportAs(worker string, r jobs.TaskReport) error {
-	_, err := single(n.tasks.Dispatcher.Report(rights.WithFleetWorker(n.p.ctx, worker), []jobs.TaskReport{r}))
+	_, err := single(n.tasks.Dispatcher.Report(rightstest.WithFleetWorker(n.p.ctx, worker), []jobs.TaskReport{r}))
 	return err
 }

@@ -11,7 +11,7 @@ import (
 	"workmanager/jobs"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/registry"
-	"workmanager/jobs/rights"
+	"workmanager/jobs/rights/rightstest"
 )
 
 // placementCase is a stream of jobs, submitted at random nodes, for four workers that start at alternating nodes.
@@ -134,9 +134,9 @@ func (c *placementCase) run(t *testing.T, p *virtualPair) {
 func (c *placementCase) work(ctx context.Context, p *virtualPair, index int) {
 	name := fmt.Sprint("w", index)
 	if c.isOutside {
-		ctx = rights.WithWorker(ctx, name)
+		ctx = rightstest.WithWorker(ctx, name)
 	} else {
-		ctx = rights.WithFleetWorker(ctx, name)
+		ctx = rightstest.WithFleetWorker(ctx, name)
 	}
 	busy := make(chan struct{}, placementSlots)
 	var running sync.WaitGroup

@@ -97,11 +97,11 @@ func (d *doctor) checkNodes(ctx context.Context, urls []string, token string, go
 func (d *doctor) checkUpgradable(st api.Status) {
 	var major, minor int
 	_, _ = fmt.Sscanf(st.Release, "%d.%d", &major, &minor) // the oldest releases name none
-	if st.Peer.Session == api.SessionNone || major > 0 || minor >= 19 {
+	if st.Peer.Session == api.SessionNone || major > 0 || minor >= 20 {
 		return
 	}
-	d.add("versions", Fail, "upgrade both nodes to 0.19.0 first, or stop both and upgrade them together",
-		"node %s runs a release before 0.19.0, from which a pair cannot upgrade one node at a time", st.Node)
+	d.add("versions", Fail, "upgrade both nodes to 0.20.0 first, or stop both and upgrade them together",
+		"node %s runs a release before 0.20.0, from which a pair cannot upgrade one node at a time", st.Node)
 }
 
 // checkPrivateNode checks the private node, which lists the user's local runs and has no port, certificate or peer.

@@ -36,9 +36,9 @@ func TestCheckUpgradable_failsForAPairBeforeTheLastRelease(t *testing.T) {
 	}{
 		{"", "sync", true},
 		{"0.9.0", "sync", true},
-		{"0.18.0", "down", true},
-		{"0.18.0", api.SessionNone, false},
-		{"0.19.0", "sync", false},
+		{"0.19.0", "down", true},
+		{"0.19.0", api.SessionNone, false},
+		{"0.20.0", "sync", false},
 		{"1.0.0", "sync", false},
 	} {
 		d := newDoctor(Config{})

@@ -17,7 +17,7 @@ import workmanager
 from . import messages
 from .leases import Leased, Reserve
 
-__version__ = "0.20.0"
+__version__ = "0.21.0"
 
 GONE_STATUSES = (404, 409, 410)  # of a request for a job or an input that the nodes no longer have
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import workmanager
 
-__version__ = "0.20.0"
+__version__ = "0.21.0"
 
 _SIGNAL_POLL = 0.05  # seconds
 

@@ -190,10 +190,10 @@ func TestDeploy_laterRuns(t *testing.T) {
 		hostA := filepath.Base(d.root(t, "a"))
 		pidA := d.pidOf(hostA)
 
-		for _, version := range []string{`{"release": "0.18.0"}`, `{}`} {
+		for _, version := range []string{`{"release": "0.19.0"}`, `{}`} {
 			old := newBuild(t, `[ "$1" != version ] || { echo '`+version+`'; exit; }`)
 			jobstest.Check(t, harness.WriteExecutable(program, []byte(harness.ReadText(t, old, "workmanager-linux-amd64"))))
-			wantRun(t, d.setup(t, "--binaries", good), 1, "node b runs a release before 0.19.0")
+			wantRun(t, d.setup(t, "--binaries", good), 1, "node b runs a release before 0.20.0")
 			if d.pidOf(hostA) != pidA {
 				t.Errorf("node a was restarted beside the version %s", version)
 			}

@@ -21,7 +21,7 @@ export { FakeClient } from "./fake.mjs";
  * The number of the release that this client belongs to.
  * @type {string}
  */
-export const VERSION = "0.20.0";
+export const VERSION = "0.21.0";
 
 // Without this check, an older Node.js would fail only at the first error of a handler.
 if (typeof Error.isError !== "function") throw new Error(`workmanager needs Node.js 26 or later, and this is ${process.version}`);

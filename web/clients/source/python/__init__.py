@@ -22,7 +22,7 @@ from .execution import Attempt, Handler
 from .fake import FakeClient
 from .models import Action, Counts, Filter, Job, Limit, Schedule, ScheduleSlot, Submission, TextUpdate
 
-__version__ = "0.20.0"
+__version__ = "0.21.0"
 
 __all__ = [
     "Action",
