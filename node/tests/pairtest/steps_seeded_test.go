@@ -1,14 +1,16 @@
 package pairtest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"log/slog"
+	"maps"
 	"math/rand/v2"
+	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -19,12 +21,12 @@ import (
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/jobs/lib/ctxtime"
-	"workmanager/web/api"
+	"workmanager/web/client"
 )
 
-// TestSteps_seeded runs trees of steps, children and answers through failed attempts, stops and kills of workers and
-// nodes, a lost disk and a partition. Every tree ends with the values of one history, and no saved step runs again
-// unless the nodes were apart.
+// TestSteps_seeded has the Go client run trees of steps, children and answers through failed steps, refunds, retries by
+// hand, stops and kills of workers and nodes, a lost disk and a partition. Every tree ends with the values of one history.
+// Unless the nodes were apart, no saved step runs again, and no refunded order ships without --redo.
 //
 // Guarantee: kills, lost-disks, partitions.
 func TestSteps_seeded(t *testing.T) {
@@ -34,41 +36,93 @@ func TestSteps_seeded(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			runStepPair(t, seed, func(p *virtualPair) {
 				for _, mayPartition := range []bool{false, true} {
-					w := &stepWalk{virtualPair: p, mayPartition: mayPartition, runs: map[string]stepRun{}, saved: map[string]string{}}
-					w.run()
+					newStepWalk(p, mayPartition).run()
 				}
 			})
 		})
 	}
 }
 
-const treeKind = "tree"
+const treeKind client.Kind[treeInput, treeResult] = "tree"
 
-// stepWalk injects random faults while workers run treeHandler.
+// treeRetries is low, so that steps also use up the retries of their jobs.
+const treeRetries = 3
+
+// stepWalk injects random faults while workers run treeAttempt.run.
 type stepWalk struct {
 	*virtualPair
 	mayPartition bool
-	roots        []string
+	roots        []jobs.ID
 	workers      [3]*treeWorker
+	started      int // the number of workers so far
+	serving      sync.WaitGroup
 
-	mu       sync.Mutex         // guards the rest
+	mu       sync.Mutex // guards the rest
+	stepRNG  *rand.Rand
 	runs     map[string]stepRun // by the value that the run returned
-	saved    map[string]string  // the acknowledged values, by job and name
-	repeated []string           // the steps that an attempt ran although they were saved before it began
+	records  map[jobs.ID]*treeRecord
+	repeated []string // the steps that an attempt ran although they were saved or final before it began
+}
+
+func newStepWalk(p *virtualPair, mayPartition bool) *stepWalk {
+	return &stepWalk{
+		virtualPair:  p,
+		mayPartition: mayPartition,
+		stepRNG:      rand.New(rand.NewPCG(p.rng.Uint64(), 0)),
+		runs:         map[string]stepRun{},
+		records:      map[jobs.ID]*treeRecord{},
+	}
+}
+
+// treeRecord is what the attempts of one job, and its operator, have done.
+type treeRecord struct {
+	saved      map[string]string // the first value that each step has returned
+	hasFailed  map[string]bool   // the steps that have had their passing failure
+	isRefunded bool              // the function of the refund has begun
+	isRetried  bool              // the operator has retried the job after its refund
+	isRedone   bool              // the operator has named the shipment in --redo
+}
+
+// record returns the record of a job. w.mu is held.
+func (w *stepWalk) record(job jobs.ID) *treeRecord {
+	if w.records[job] == nil {
+		w.records[job] = &treeRecord{saved: map[string]string{}, hasFailed: map[string]bool{}}
+	}
+	return w.records[job]
 }
 
 // stepRun is one execution of a step's function.
 type stepRun struct {
-	job, name string
-	previous  string // the value of the preceding step, as the function saw it
+	job      jobs.ID
+	name     string
+	previous string // the value of the preceding step, as the function saw it
 }
 
-// treeResult is the output of a job. Only a job whose input is above 0 has children.
+// shipFault is how the shipment of an order fails.
+type shipFault int
+
+const (
+	shipFailsOnce shipFault = iota
+	shipFailsUntilRefund
+	shipSnoozesOnce
+	shipIsDeclinedUntilRefund
+	shipFaults // the number of faults
+)
+
+type treeInput struct {
+	Depth  int // a job has children if it is above 0
+	IsRoot bool
+	Fault  shipFault
+}
+
 type treeResult struct {
-	Job      string
-	Values   []string
-	Answer   string
-	Children []treeResult
+	Job       jobs.ID
+	Fault     shipFault
+	Values    []string
+	Answer    string
+	IsShipped bool
+	Children  []treeResult
+	Padding   string // makes some outputs too large to be saved with their run
 }
 
 func (w *stepWalk) run() {
@@ -79,6 +133,7 @@ func (w *stepWalk) run() {
 		for _, worker := range w.workers {
 			worker.kill()
 		}
+		w.serving.Wait()
 	}()
 
 	faults := []func(*virtualNode){w.killNode, w.stopNode, w.loseDisk}
@@ -87,19 +142,67 @@ func (w *stepWalk) run() {
 	}
 	for _, i := range w.rng.Perm(len(faults)) {
 		for range 2 {
-			root, _ := pick(w.rng, w.nodes()...).requestJSON("POST", "/v1/kinds/"+treeKind+"/jobs?retries=100&max_backoff=1s", pick(w.rng, "1", "2"))
-			w.roots = append(w.roots, root["id"].(string))
+			w.submit()
 		}
 		w.disturbWorkers()
 		faults[i](pick(w.rng, w.nodes()...))
 		w.awaitSync()
 		w.answer(pick(w.rng, w.roots...))
+		w.retryFailedRoots()
 	}
 
 	for _, root := range w.roots {
 		w.answer(root)
 	}
 	w.check()
+}
+
+func (w *stepWalk) submit() {
+	task := treeKind.Task(treeInput{Depth: pick(w.rng, 1, 2), IsRoot: true, Fault: shipFault(len(w.roots)) % shipFaults})
+	task.Retries, task.MaxBackoff = treeRetries, time.Second
+	root, err := w.anyClient().Submit(w.ctx, task)
+	w.must(err)
+	w.roots = append(w.roots, root.ID)
+}
+
+// anyClient returns the client of a random node, which may have restarted.
+func (w *stepWalk) anyClient() *client.Client {
+	c := pick(w.rng, w.nodes()...).client
+	c.HTTP.CloseIdleConnections()
+	return c
+}
+
+// retryFailedRoots retries the failed roots, and reports whether all roots have completed. It names the shipment in
+// --redo only after a plain retry has failed too.
+func (w *stepWalk) retryFailedRoots() (haveCompleted bool) {
+	haveCompleted = true
+	for _, root := range w.roots {
+		c := w.anyClient()
+		v, err := c.Job(w.ctx, root, 0)
+		w.must(err)
+		haveCompleted = haveCompleted && v.Rank == jobs.Completed
+		if v.Rank != jobs.Failed {
+			continue
+		}
+		w.logf("job %s has failed: %s", root, v.Err)
+
+		w.mu.Lock()
+		r := w.record(root)
+		needsRedo := r.isRetried && strings.Contains(v.Err, "--redo 'ship'")
+		r.isRedone = r.isRedone || needsRedo
+		r.isRetried = r.isRefunded
+		w.mu.Unlock()
+
+		if needsRedo {
+			_, err = c.Redo(w.ctx, root, pick(w.rng, "ship", "s*p"), jobs.AckDefault)
+		} else {
+			_, err = c.Retry(w.ctx, root, jobs.AckDefault)
+		}
+		if jobs.CodeOf(err) != jobs.CodeNotFailed { // the node may not have seen the last retry
+			w.must(err)
+		}
+	}
+	return haveCompleted
 }
 
 // disturbWorkers lets the workers run for a while, and stops or kills some of them.
@@ -142,12 +245,17 @@ func (w *stepWalk) cut(*virtualNode) {
 	w.y.unblock()
 }
 
-func (w *stepWalk) answer(root string) {
+func (w *stepWalk) answer(id jobs.ID) {
+	root := id.String()
 	resp, text := pick(w.rng, w.nodes()...).request("PUT", "/v1/jobs/"+root+"/answer?name=approval", `"for `+root+`"`)
 	w.require(resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusGone, "the answer got %s: %s", resp.Status, text)
 }
 
 func (w *stepWalk) check() {
+	w.awaitWithin(15*time.Minute, "every root completes", func() bool {
+		w.sleep(time.Second)
+		return w.retryFailedRoots()
+	})
 	w.awaitWithin(5*time.Minute, "every job ends at both nodes", func() bool {
 		return w.x.store.JobTable.OpenJobs()+w.y.store.JobTable.OpenJobs() == 0
 	})
@@ -156,7 +264,8 @@ func (w *stepWalk) check() {
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, root := range w.roots {
+	for _, id := range w.roots {
+		root := id.String()
 		resp, output := w.x.request("GET", "/v1/jobs/"+root+"/output", "")
 		var result treeResult
 		w.require(resp.StatusCode == http.StatusOK && json.Unmarshal(output, &result) == nil, "job %s ended with %s", root, output)
@@ -167,151 +276,129 @@ func (w *stepWalk) check() {
 		w.require(string(atPeer) == string(output), "the nodes have different outputs of job %s", root)
 	}
 
-	w.require(w.mayPartition || len(w.repeated) == 0, "saved steps ran again: %v", w.repeated)
+	w.require(w.mayPartition || len(w.repeated) == 0, "saved steps or refunded shipments ran again: %v", w.repeated)
 	for _, n := range w.nodes() {
 		w.require(!n.hasOpenRows(), "%s keeps the values of ended jobs", n)
 	}
-	w.t.Logf("%d runs of %d steps, of which %d repeated a saved step", len(w.runs), len(w.saved), len(w.repeated))
+	w.t.Logf("%d runs of the steps of %d jobs, of which %d repeated a saved step", len(w.runs), len(w.records), len(w.repeated))
 }
 
-// checkHistory checks that each value of a result was computed by its job, from the value before it.
+// checkHistory checks that each value of a result was computed by its job, from the value before it, and that its order
+// was either shipped or refunded.
 func (w *stepWalk) checkHistory(r *treeResult) {
 	w.require(len(r.Values) == len(treeSteps), "job %s has the values %v", r.Job, r.Values)
-	previous := ""
+	record, previous := w.record(r.Job), ""
 	for i, value := range r.Values {
 		want := stepRun{r.Job, treeSteps[i], previous}
 		w.require(w.runs[value] == want, "the value %s comes from %v, not from %v", value, w.runs[value], want)
-		w.require(w.mayPartition || w.saved[r.Job+treeSteps[i]] == value, "job %s did not use the value that was saved first for %s", r.Job, treeSteps[i])
+		w.require(w.mayPartition || record.saved[treeSteps[i]] == value, "job %s did not use the value that was saved first for %s", r.Job, treeSteps[i])
 		previous = value
 	}
+
+	isPassing := r.Fault == shipFailsOnce || r.Fault == shipSnoozesOnce
+	w.require(!isPassing || !record.isRefunded, "job %s was refunded after a passing failure", r.Job)
+	w.require(r.IsShipped || record.isRefunded, "job %s was neither shipped nor refunded", r.Job)
+	w.require(w.mayPartition || !r.IsShipped || !record.isRefunded || record.isRedone, "job %s was refunded, and shipped", r.Job)
+
 	for i := range r.Children {
 		w.checkHistory(&r.Children[i])
 	}
 }
 
-// treeWorker leases jobs over HTTP, and turns to the other node after an error.
+// treeWorker is a call of Serve with both nodes.
 type treeWorker struct {
-	*stepWalk
-	rng      *rand.Rand
-	node     *virtualNode
-	ctx      context.Context // ends at a kill
-	stopping context.Context
-	stop     func() // releases the job before its next step
-	kill     func()
+	stop func() // returns when Serve has
+	kill func() // no request or step of the worker has an effect afterwards
+}
+
+// killableTransport fails all requests once alive has ended.
+type killableTransport struct {
+	*http.Transport
+	alive context.Context
+}
+
+func (t killableTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := t.alive.Err(); err != nil {
+		return nil, err
+	}
+	return t.Transport.RoundTrip(r)
 }
 
 func (w *stepWalk) startWorker() *treeWorker {
-	ctx, cancel := context.WithCancel(w.ctx)
-	stopping, beginStop := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	worker := &treeWorker{stepWalk: w, rng: rand.New(rand.NewPCG(w.rng.Uint64(), 0)), node: pick(w.rng, w.nodes()...), ctx: ctx, stopping: stopping}
-	worker.stop = func() {
-		beginStop()
-		running.Wait()
+	alive, kill := context.WithCancel(w.ctx)
+	ctx, beginStop := context.WithCancel(alive)
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
+		n, _ := w.hosts.Load(addr)
+		return n.(*virtualNode).connect(ctx, nil)
 	}
-	worker.kill = func() {
-		cancel()
-		running.Wait()
+	first := pick(w.rng, w.nodes()...)
+	c := &client.Client{
+		URLs: slices.Concat(first.client.URLs, first.peer.client.URLs),
+		HTTP: &http.Client{Transport: killableTransport{&http.Transport{DialContext: dial}, alive}},
 	}
 
-	running.Go(func() {
-		for stopping.Err() == nil {
-			if r, err := worker.call("POST", "/v1/work/"+treeKind+"?lease=3s&wait=500ms", ""); err == nil && r.status == http.StatusOK {
-				worker.runAttempt(r)
-			}
-		}
+	handlers := map[string]client.Handler{}
+	treeKind.Register(handlers, func(ctx context.Context, input treeInput, job client.Leased) (treeResult, error) {
+		return w.newAttempt(alive, job).run(ctx, input)
 	})
-	return worker
-}
+	w.started++
+	options := client.ServeOptions{Worker: fmt.Sprint("worker-", w.started), Lease: 3 * time.Second, ShutdownTimeout: time.Second, Log: slog.New(slog.DiscardHandler)}
 
-type treeResponse struct {
-	status int
-	header http.Header
-	body   string
-}
-
-// call repeats a request until a node gives a final response. Its only error is that of a kill.
-func (w *treeWorker) call(method, target, body string, header ...string) (treeResponse, error) {
-	for {
-		req := jobstest.Must(http.NewRequestWithContext(w.ctx, method, w.node.client.URLs[0]+target, strings.NewReader(body)))
-		for pair := range slices.Chunk(header, 2) {
-			req.Header.Set(pair[0], pair[1])
-		}
-		if resp, err := w.node.client.HTTP.Do(req); err == nil {
-			text, err := io.ReadAll(resp.Body)
-			resp.Body.Close()
-			if err == nil && resp.StatusCode < http.StatusInternalServerError {
-				return treeResponse{resp.StatusCode, resp.Header, string(text)}, nil
-			}
-		}
-
-		w.node = w.node.peer
-		if err := ctxtime.Sleep(w.ctx, 50*time.Millisecond); err != nil {
-			return treeResponse{}, err
-		}
+	ended := make(chan struct{})
+	w.serving.Go(func() {
+		defer close(ended)
+		defer c.HTTP.CloseIdleConnections()
+		defer c.Close()
+		jobstest.Check(w.t, c.ServeKinds(ctx, handlers, options))
+	})
+	stop := func() {
+		beginStop()
+		<-ended
 	}
+	return &treeWorker{stop: stop, kill: kill}
 }
 
-// attemptEnd is the query of the DELETE that ends an attempt without an output.
-type attemptEnd string
-
-func (e attemptEnd) Error() string { return string(e) }
-
-const (
-	endFailed    attemptEnd = "reason=injected"
-	endReleased  attemptEnd = "back=true"
-	endSuspended attemptEnd = "back=true&retry_after=24h"
-)
-
-func (w *treeWorker) runAttempt(lease treeResponse) {
-	a := &treeAttempt{treeWorker: w, job: lease.header.Get(api.HeaderJob), number: lease.header.Get(api.HeaderRunAttempt), values: map[string]api.Step{}}
-	w.mu.Lock()
-	for _, name := range treeSteps {
-		if w.saved[a.job+name] != "" {
-			a.savedBefore = append(a.savedBefore, name)
-		}
-	}
-	w.mu.Unlock()
-
-	path := "/v1/leases/" + lease.header.Get(api.HeaderLease)
-	result, err := a.treeHandler(lease.body)
-	if end, ok := errors.AsType[attemptEnd](err); ok {
-		_, _ = w.call("DELETE", path+"?"+string(end), "")
-	} else if err == nil {
-		_, _ = w.call("PUT", path, string(jobstest.Must(json.Marshal(result))))
-	}
-}
-
-// treeAttempt is a small client of the routes for steps.
+// treeAttempt is one call of the handler.
 type treeAttempt struct {
-	*treeWorker
-	job, number string
-	savedBefore []string
-	last        string              // the ID of the last step
-	values      map[string]api.Step // by name
+	*stepWalk
+	alive   context.Context // ends when the worker is killed
+	job     client.Leased
+	settled []string // the steps that were saved or final before the attempt began
+}
+
+func (w *stepWalk) newAttempt(alive context.Context, job client.Leased) *treeAttempt {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	r := w.record(job.ID)
+	a := &treeAttempt{stepWalk: w, alive: alive, job: job, settled: slices.Collect(maps.Keys(r.saved))}
+	if r.isRefunded && !r.isRedone {
+		a.settled = append(a.settled, "ship")
+	}
+	return a
 }
 
 var treeSteps = []string{"plan", "draft", "summary"}
 
-// treeHandler makes a plan, waits for two children unless depth is 0, writes a draft, waits for an answer unless the
-// job is a child, and writes a summary.
-func (a *treeAttempt) treeHandler(input string) (r treeResult, err error) {
-	r.Job = a.job
-	depth, isChild := strings.CutSuffix(input, " child")
-	if err := a.readOn(); err != nil {
-		return r, err
-	}
+// run makes a plan, waits for two children unless the depth is 0, writes a draft, ships an order, waits for an answer if
+// the job is a root, and writes a summary.
+func (a *treeAttempt) run(ctx context.Context, input treeInput) (r treeResult, err error) {
+	r.Job, r.Fault = a.job.ID, input.Fault
+	r.Padding = strings.Repeat(" ", int(input.Fault)*4<<10)
 
 	previous := ""
 	for _, name := range treeSteps {
 		switch {
-		case name == "draft" && depth != "0":
-			r.Children, err = a.runChildren(a.values["plan"].ID, fmt.Sprint(depth[0]-'1', " child"))
-		case name == "summary" && !isChild:
-			r.Answer, err = a.waitFor("approval")
+		case name == "draft" && input.Depth > 0:
+			inputs := []treeInput{{Depth: input.Depth - 1, Fault: input.Fault}, {Depth: input.Depth - 1, Fault: (input.Fault + 1) % shipFaults}}
+			r.Children, err = a.job.Run(ctx, "children", treeKind, inputs, client.ChildOptions{Retries: treeRetries, MaxBackoff: time.Second})
+		case name == "summary":
+			r.IsShipped, err = a.shipOrRefund(ctx, input)
+			if err == nil && input.IsRoot {
+				r.Answer, _, err = a.job.WaitFor[string](ctx, "approval", time.Hour)
+			}
 		}
 		if err == nil {
-			previous, err = a.step(name, previous)
+			previous, err = a.step(ctx, name, previous, a.failSometimes)
 		}
 		if err != nil {
 			return r, err
@@ -321,143 +408,82 @@ func (a *treeAttempt) treeHandler(input string) (r treeResult, err error) {
 	return r, nil
 }
 
-// request is call for a route of the attempt's job. A status that is neither a success nor allowed ends the attempt.
-func (a *treeAttempt) request(allowed int, method, target, body string, header ...string) (treeResponse, error) {
-	r, err := a.call(method, strings.Replace(target, "JOB", a.job, 1), body, header...)
-	switch {
-	case err != nil, r.status/100 == 2, r.status == allowed:
-		return r, err
-	case r.status != http.StatusGone: // another attempt has ended the job
-		a.t.Errorf("%s %s of job %s: %d %s", method, target, a.job, r.status, r.body)
-	}
-	return r, endReleased
-}
-
-func (a *treeAttempt) afterQuery() url.Values {
-	if a.last == "" {
-		return url.Values{}
-	}
-	return url.Values{"after": {a.last}}
-}
-
-func (a *treeAttempt) readOn() error {
-	r, err := a.request(0, "GET", "/v1/jobs/JOB/steps?"+a.afterQuery().Encode(), "")
-	var list api.StepList
-	if err != nil || json.Unmarshal([]byte(r.body), &list) != nil || list.Ended {
-		return errors.Join(err, endReleased)
-	}
-	for _, step := range list.Steps {
-		if step.Value == nil {
-			if r, err = a.request(0, "GET", "/v1/jobs/JOB/steps/"+step.ID, ""); err != nil {
-				return err
-			}
-			step.Value = []byte(r.body)
+// shipOrRefund refunds the order after any error of its shipment. A root then fails. The shipment would succeed if it
+// were repeated after the refund.
+func (a *treeAttempt) shipOrRefund(ctx context.Context, input treeInput) (isShipped bool, _ error) {
+	_, shipErr := a.step(ctx, "ship", "", func(r *treeRecord, name string) error {
+		switch {
+		case r.isRefunded:
+			return nil
+		case input.Fault == shipFailsUntilRefund:
+			return errInjectedStep
+		case input.Fault == shipIsDeclinedUntilRefund:
+			return client.Permanent(errInjectedStep)
+		case input.Fault == shipSnoozesOnce:
+			return failOnce(r, name, client.Snooze(time.Second))
 		}
-		a.remember(step)
+		return failOnce(r, name, errInjectedStep)
+	})
+	if shipErr == nil {
+		return true, nil
 	}
-	return nil
+
+	_, err := a.step(ctx, "refund", "", func(r *treeRecord, name string) error {
+		r.isRefunded = true
+		return a.failSometimes(r, name)
+	})
+	if err == nil && input.IsRoot {
+		return false, shipErr
+	}
+	return false, err
 }
 
-func (a *treeAttempt) remember(step api.Step) {
-	step.Value = []byte(strings.TrimSpace(string(step.Value)))
-	a.last, a.values[step.Name] = step.ID, step
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.saved[a.job+step.Name] == "" {
-		a.saved[a.job+step.Name] = string(step.Value)
-	}
-}
+var errInjectedStep = errors.New("injected")
 
-// step returns the saved value for a name. If there is none, it computes and saves a value that no other run has.
-func (a *treeAttempt) step(name, previous string) (string, error) {
-	if saved, ok := a.values[name]; ok {
-		return string(saved.Value), nil
+// failOnce returns err, unless a step has failed before.
+func failOnce(r *treeRecord, name string, err error) error {
+	if r.hasFailed[name] {
+		return nil
 	}
-	if a.stopping.Err() != nil {
-		return "", endReleased
-	}
-
-	a.mu.Lock()
-	value := fmt.Sprint("value-", len(a.runs))
-	a.runs[value] = stepRun{a.job, name, previous}
-	if slices.Contains(a.savedBefore, name) {
-		a.repeated = append(a.repeated, a.job+" "+name)
-	}
-	a.mu.Unlock()
-
-	if err := ctxtime.Sleep(a.ctx, time.Duration(a.rng.IntN(200))*time.Millisecond); err != nil {
-		return "", err
-	}
-	if a.rng.IntN(10) == 0 {
-		return "", endFailed
-	}
-
-	body := value + strings.Repeat(" ", pick(a.rng, 0, 0, 10<<10, 40<<10))
-	for a.values[name].ID == "" {
-		if err := a.save(name, body); err != nil {
-			return "", err
-		}
-	}
-	return string(a.values[name].Value), nil
-}
-
-// save appends a step, or else reads the steps that another attempt has appended.
-func (a *treeAttempt) save(name, value string) error {
-	query := a.afterQuery()
-	query.Set("name", name)
-	query.Set("type", "bytes")
-	r, err := a.request(http.StatusConflict, "POST", "/v1/jobs/JOB/steps?"+query.Encode(), value)
-	if err != nil {
-		return err
-	}
-	if r.status == http.StatusConflict {
-		return a.readOn()
-	}
-
-	step := api.Step{Name: name, Value: []byte(value)}
-	err = json.Unmarshal([]byte(r.body), &step)
-	a.remember(step)
+	r.hasFailed[name] = true
 	return err
 }
 
-func (a *treeAttempt) suspend(wait api.JobWait) error {
-	_, err := a.request(0, "PUT", "/v1/jobs/JOB/waits/"+a.number, string(jobstest.Must(json.Marshal(wait))), "Content-Type", "application/json")
-	if err != nil {
-		return err
+// failSometimes gives a step a passing failure. a.mu is held.
+func (a *treeAttempt) failSometimes(r *treeRecord, name string) error {
+	if a.stepRNG.IntN(5) > 0 {
+		return nil
 	}
-	return endSuspended
+	return failOnce(r, name, errInjectedStep)
 }
 
-func (a *treeAttempt) waitFor(name string) (answer string, _ error) {
-	r, err := a.request(http.StatusNotFound, "GET", "/v1/jobs/JOB/answer?name="+name, "")
+// step runs a step whose function returns a value that no other run has, unless effect fails. effect is called with a.mu
+// held.
+func (a *treeAttempt) step(ctx context.Context, name, previous string, effect func(*treeRecord, string) error) (string, error) {
+	padded, err := a.job.Step(ctx, name, func(ctx context.Context) (string, error) {
+		if err := a.alive.Err(); err != nil {
+			return "", err
+		}
+
+		a.mu.Lock()
+		value := fmt.Sprint("value-", len(a.runs))
+		a.runs[value] = stepRun{a.job.ID, name, previous}
+		if slices.Contains(a.settled, name) {
+			a.repeated = append(a.repeated, a.job.ID.String()+" "+name)
+		}
+		err := effect(a.record(a.job.ID), name)
+		duration, padding := a.stepRNG.IntN(200), pick(a.stepRNG, 0, 0, 10<<10, 40<<10)
+		a.mu.Unlock()
+
+		return value + strings.Repeat(" ", padding), cmp.Or(ctxtime.Sleep(ctx, time.Duration(duration)*time.Millisecond), err)
+	})
 	if err != nil {
 		return "", err
 	}
-	if r.status == http.StatusNotFound {
-		return "", a.suspend(api.JobWait{Answers: []string{name}})
-	}
-	err = json.Unmarshal([]byte(r.body), &answer)
-	return answer, err
-}
 
-func (a *treeAttempt) runChildren(key, input string) ([]treeResult, error) {
-	results, hasOpen := make([]treeResult, 2), false
-	for i := range results {
-		r, err := a.request(0, "POST", "/v1/kinds/"+treeKind+"/jobs?retries=100&max_backoff=1s&parent=JOB", input, api.HeaderIdempotencyKey, jobs.ChildKey(key, i))
-		var child api.Job
-		if err != nil || json.Unmarshal([]byte(r.body), &child) != nil {
-			return nil, errors.Join(err, endReleased)
-		}
-
-		// A node may lack the output that the other has shown. The wait then ends when it arrives.
-		if r, err = a.request(http.StatusConflict, "GET", "/v1/jobs/"+child.ID+"/output", ""); err != nil {
-			return nil, err
-		}
-		hasOpen = hasOpen || r.status == http.StatusConflict || json.Unmarshal([]byte(r.body), &results[i]) != nil
-	}
-
-	if hasOpen {
-		return nil, a.suspend(api.JobWait{Children: map[string]int{key: len(results)}})
-	}
-	return results, nil
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	value, r := strings.TrimSpace(padded), a.record(a.job.ID)
+	r.saved[name] = cmp.Or(r.saved[name], value)
+	return value, nil
 }
