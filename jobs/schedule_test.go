@@ -52,6 +52,7 @@ func TestEndAttempt_snoozeUsesNoRetryUntilTheLimit(t *testing.T) {
 		attempts int
 	}{
 		{jobs.TaskReport{RetryAfter: time.Hour}, jobs.MaxSnoozes},
+		{jobs.TaskReport{RetryAfter: time.Hour, HasSteps: true}, 30_000},
 		{jobs.TaskReport{RetryAfter: time.Minute}, 1440},
 		{jobs.TaskReport{RetryAfter: 7 * time.Second}, 12343},
 		{jobs.TaskReport{RetryAfter: time.Second}, 86400},
