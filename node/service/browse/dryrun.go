@@ -65,11 +65,8 @@ func (b *Browser) countChanges(ctx context.Context, a *action, ids []jobs.ID, q 
 			return b.countByReading(ctx, a, q, maxDryRunJobs)
 		}
 	case api.DoPurge:
-		// A purge deletes a job's task, so a purged job can match only a filter that needs no task, like those that
-		// match hash jobs.
-		mayBePurged := !areOpen && q.Filter.Chains()
-		if mayBePurged {
-			return b.Store.Browser.CountUnpurged(ctx, *q.Filter, q.State)
+		if !areOpen {
+			return b.countPurges(ctx, a, q)
 		}
 	case api.DoRetry:
 		if q.State != jobs.StateFailed {
@@ -105,6 +102,25 @@ func (b *Browser) countByReading(ctx context.Context, a *action, q jobs.ListQuer
 	return min(changeable+max(total-examined, 0), total), nil
 }
 
+// countPurges returns how many of the jobs that match q, which may have ended, a purge would change.
+func (b *Browser) countPurges(ctx context.Context, a *action, q jobs.ListQuery) (n int64, err error) {
+	// A purge deletes a job's task, so a purged job can match only a filter that needs no task, like those that
+	// match hash jobs.
+	n = a.Jobs
+	if q.Filter.Chains() {
+		n, err = b.Store.Browser.CountUnpurged(ctx, *q.Filter, q.State)
+	}
+	if err != nil || !a.sparesChildren() {
+		return n, err
+	}
+
+	needed, err := b.Store.Steps.CountNeeded(ctx, *q.Filter, q.State)
+	if needed > 0 {
+		a.Why = "an ended child stays while its parent may run again; a purge of the parent erases both"
+	}
+	return max(n-needed, 0), err
+}
+
 func (b *Browser) countChangesByID(ctx context.Context, a *action, ids []jobs.ID) (int64, error) {
 	views, err := b.existingJobs(ctx, ids)
 	if err != nil {
@@ -115,11 +131,16 @@ func (b *Browser) countChangesByID(ctx context.Context, a *action, ids []jobs.ID
 	return b.countChangeable(ctx, a, views)
 }
 
-// countChangeable counts the jobs that an action would change. For a reschedule, it sets a.Why to the first refusal.
+// countChangeable counts the jobs that an action would change. It sets a.Why to the first refusal of a reschedule, or
+// of a purge that spares a child.
 func (b *Browser) countChangeable(ctx context.Context, a *action, views []jobs.View) (n int64, err error) {
 	for i := range views {
 		v := &views[i]
 		if refusal(a.Do, v) != nil {
+			continue
+		}
+		if why := b.checkNeeded(ctx, a, v); why != nil {
+			a.Why = cmp.Or(a.Why, why.Error())
 			continue
 		}
 		if a.Do == api.DoReschedule {
