@@ -484,8 +484,8 @@ type StatusProblem struct {
 type SpaceWarning struct {
 	Problem string `json:"problem"`
 	Advice  string `json:"advice"` // how to make room
-	// Code names what lacks room: disk, database, blobs, replicas (at one node) or replicas_both.
-	// Later releases may add codes.
+	// Code names what lacks room: disk, database, blobs, waiting (blobs that waiting jobs keep), replicas (at one node) or
+	// replicas_both. Later releases may add codes.
 	Code string `json:"code,omitempty"`
 }
 

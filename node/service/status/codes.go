@@ -18,6 +18,7 @@ const (
 	spaceDisk         = "disk"
 	spaceDatabase     = "database"
 	spaceBlobs        = "blobs"
+	spaceWaiting      = "waiting"  // as spaceBlobs, but waiting jobs keep nearly all the bytes
 	spaceReplicas     = "replicas" // one node cannot store replicated jobs
 	spaceReplicasBoth = "replicas_both"
 )

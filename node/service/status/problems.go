@@ -133,6 +133,9 @@ func (l *problemList) checkStorage(s *api.Status) {
 
 	if n := s.AllKinds.RefusedOutputs; n > 0 {
 		advice := retentionAdvice(s) + "delete outputs, purge jobs, free disk space, or raise --max-content-bytes if that is set"
+		if codes.space == spaceWaiting {
+			advice = s.SpaceWarning.Advice
+		}
 		p := l.add("outputs_refused", advice, "no space for the output of %s", jobs.Plural(n, "job"))
 		p.Brief += ": " + p.Advice
 	}

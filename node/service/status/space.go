@@ -218,7 +218,7 @@ func (r *Reader) addSpace(ctx context.Context, st *api.Status) error {
 	r.mu.Lock()
 	in.sizes = r.sizes
 	r.mu.Unlock()
-	st.SpaceWarning = r.checkSpace(st, in)
+	st.SpaceWarning = r.checkSpace(ctx, st, in)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package status
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -18,8 +19,14 @@ const diskNearlyFull = "the disk is nearly full: "
 // walHeldWarning is the warning while a reader keeps the WAL from being emptied.
 var walHeldWarning = api.SpaceWarning{Code: spaceDisk, Problem: diskNearlyFull + "a backup or another reader holds the WAL", Advice: "wait until it ends, or stop it"}
 
-// shortRetention is a --min-retention under which a refused output gets room before its job fails.
-const shortRetention = jobs.MaxOutputWait / 2
+const (
+	// shortRetention is a --min-retention under which a refused output gets room before its job fails.
+	shortRetention = jobs.MaxOutputWait / 2
+	// purgeableDivisor gives the part of the used bytes that a purge must be able to free, to be worth advising.
+	purgeableDivisor = 10
+	// pinnedInterval is how long the result of pinnedBytes is cached.
+	pinnedInterval = 10 * time.Second
+)
 
 // retentionAdvice returns the advice to shorten --min-retention, with a final ", or ". It returns "" unless that flag is
 // set, and may keep the outputs that fill the room.
@@ -37,7 +44,7 @@ func retentionAdvice(s *api.Status) string {
 }
 
 // checkSpace returns a warning with the main reason why storage refuses jobs, or is about to. It returns nil if there is none.
-func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
+func (r *Reader) checkSpace(ctx context.Context, st *api.Status, in spaceInput) *api.SpaceWarning {
 	disk := r.store.JobTable.Disk()
 	if disk.IsWALHeld {
 		return new(walHeldWarning)
@@ -47,7 +54,7 @@ func (r *Reader) checkSpace(st *api.Status, in spaceInput) *api.SpaceWarning {
 	}
 
 	p := r.store.Blobs.Pressure()
-	blobs, database := r.checkBlobSpace(st, in, p), forecastSpace(in)
+	blobs, database := r.checkBlobSpace(ctx, st, in, p), forecastSpace(in)
 	if !disk.Ladder.Warns() {
 		return cmp.Or(blobs, database)
 	}
@@ -115,7 +122,7 @@ func (r *Reader) hasPeerRoom() bool {
 
 // checkBlobSpace returns a warning if a limit on inputs and outputs refuses jobs, or is about to. It names no client,
 // since clients read the status too.
-func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure) *api.SpaceWarning {
+func (r *Reader) checkBlobSpace(ctx context.Context, st *api.Status, in spaceInput, p store.Pressure) *api.SpaceWarning {
 	used, room := p.Files.Used, p.Files.Stop[space.Output]
 	arriving := r.store.Blobs.Parking().Bytes
 	enlarge := "enlarge the disk of node " + st.Node
@@ -133,6 +140,7 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 	}
 
 	w := api.SpaceWarning{Code: spaceBlobs}
+	var pinned int64 // the part of used that waiting jobs keep
 	switch {
 	case p.Inodes.Warns():
 		w.Problem = fmt.Sprintf("the disk has %s left, and each large input or output needs one", jobs.Plural(int64(in.Space.FreeInodes), "inode"))
@@ -144,9 +152,11 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 		w.Problem = fmt.Sprintf("inputs and outputs need %s of %s, and new inputs are refused at %s",
 			formatBytes(float64(used+arriving)), formatBytes(float64(room)), formatBytes(float64(p.Files.Stop[space.NewJob])))
 		w.Advice = raiseAbove(max(room, used+arriving))
+		pinned = r.pinnedBytes(ctx, st.Now).Files
 	case p.Client.Warns():
 		w.Problem = fmt.Sprintf("a client's inputs and outputs take %s, and its jobs are refused at %s", formatBytes(float64(p.Client.Used)), formatBytes(float64(p.Client.Stop[space.NewJob])))
 		w.Advice = raiseAbove(max(p.ClientQuota, p.Client.Used) * jobs.CallerShare)
+		used, pinned = p.Client.Used, r.pinnedBytes(ctx, st.Now).Client
 	case peer.Warns():
 		w.Problem = fmt.Sprintf("%s has %s left for its copy of new inputs", PeerName(&st.Peer), formatBytes(float64(peer.Left(space.NewJob, 0))))
 		w.Advice = "enlarge the disk of " + PeerName(&st.Peer) + ", or raise its --max-content-bytes if that is set"
@@ -155,6 +165,12 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 		return nil
 	}
 
+	if pinned > used-used/purgeableDivisor {
+		w.Code = spaceWaiting
+		w.Problem += "; jobs that wait keep " + formatBytes(float64(pinned)) + " until they end, as inputs, saved values and their children's outputs"
+		w.Advice += ", or answer or cancel some of those jobs ('workmanager job ls --state snoozed')"
+		return &w
+	}
 	if st.AllKinds.Jobs.Queued > 0 && st.AllKinds.RefusedOutputs == 0 {
 		w.Problem += "; the inputs of queued jobs are freed once workers have run them"
 	}
@@ -165,4 +181,15 @@ func (r *Reader) checkBlobSpace(st *api.Status, in spaceInput, p store.Pressure)
 		w.Advice = retentionAdvice(st) + w.Advice + ", or erase jobs' data with 'workmanager job cancel --purge --kind KIND --state STATE'"
 	}
 	return &w
+}
+
+// pinnedBytes returns what open jobs with steps keep. After an error it returns zero, which gives the usual advice.
+func (r *Reader) pinnedBytes(ctx context.Context, now time.Time) store.Pinned {
+	r.pinnedMu.Lock()
+	defer r.pinnedMu.Unlock()
+	if now.Sub(r.pinnedAt).Abs() >= pinnedInterval {
+		r.pinned, _ = r.store.Steps.Pinned(context.WithoutCancel(ctx))
+		r.pinnedAt = now
+	}
+	return r.pinned
 }

@@ -266,6 +266,55 @@ func TestStatus_warnsOfLimitsOnBlobs(t *testing.T) {
 	}
 }
 
+func TestStatus_advisesNoPurgeIfWaitingJobsFillTheRoom(t *testing.T) {
+	const waiting = "jobs that wait keep 98 KiB"
+	for name, tc := range map[string]struct {
+		maxBytes       int64
+		owner          string
+		hasFailed      bool
+		want, unwanted string
+	}{
+		"files":        {110_000, "", false, waiting, "purge"},
+		"share":        {440_000, "alice", false, waiting, "purge"},
+		"a failed job": {110_000, "", true, "--purge", "jobs that wait"},
+	} {
+		roomy := func(string) (disk.Space, error) { return disk.Space{Total: 100 << 30, Free: 90 << 30}, nil }
+		opt := store.Options{StatDisk: roomy, Limits: jobs.DefaultLimits()}
+		opt.Limits.ContentBytes = tc.maxBytes
+		f, ctx := newFixtureWith(t, opt), t.Context()
+		submit := func(spec jobs.TaskSpec) jobs.Job {
+			return jobstest.Must(f.tasks.Dispatcher.Submit(ctx, []jobs.TaskSpec{spec}, jobs.AckDefault))[0].Job
+		}
+		report := func(id jobs.ID, r jobs.TaskReport) {
+			r.Ticket = jobstest.Must(f.tasks.Dispatcher.LeaseJob(ctx, id, "w", time.Hour)).Ticket
+			jobstest.Check(t, jobstest.Must(f.tasks.Dispatcher.Report(ctx, []jobs.TaskReport{r}))[0].Err)
+		}
+
+		// The job holds its input, a value that it has saved twice, and its child's output.
+		input := jobstest.Must(f.tasks.Blobs.Receive(ctx, strings.NewReader(strings.Repeat("i", 20_000))))
+		parent := submit(jobs.TaskSpec{ID: jobs.ID{1}, Owner: tc.owner, Action: jobs.Action{Kind: "agent"}, Input: input})
+		for _, name := range []string{"first", "second"} {
+			jobstest.Must(f.tasks.Steps.Answer(ctx, &parent, name, strings.NewReader(strings.Repeat("1", 40_000))))
+		}
+		child := submit(jobs.TaskSpec{ID: jobs.ChildID(parent.ID, "k"), Owner: tc.owner, Action: jobs.Action{Kind: "dig", Parent: parent.ID}})
+		output := jobstest.Must(f.store.Blobs.Upload(space.WithPurpose(ctx, space.Output), strings.NewReader(strings.Repeat("o", 40_000)), 1<<20))
+		report(child.ID, jobs.TaskReport{Output: output})
+		if tc.hasFailed {
+			report(parent.ID, jobs.TaskReport{Error: "no", Final: true})
+		}
+
+		st := jobstest.Must(f.Status(ctx))
+		st.AllKinds.RefusedOutputs = 1
+		var got string
+		for _, p := range Problems(&st, DefaultThresholds) {
+			got += p.Text + ": " + p.Advice + "\n"
+		}
+		if !strings.Contains(got, tc.want) || strings.Contains(got, tc.unwanted) {
+			t.Errorf("%s: the problems are %q, want %q without %q", name, got, tc.want, tc.unwanted)
+		}
+	}
+}
+
 // The peer's files may exceed the room, and so may all files once the disk has shrunk.
 func TestStatus_filesBeyondTheirRoomNeedALargerDisk(t *testing.T) {
 	var isShrunk atomic.Bool

@@ -92,6 +92,10 @@ type Reader struct {
 	noWorkerSince atomic.Pointer[time.Time] // see api.Status.NoHashWorkerSince
 	warnedAt      time.Time                 // when Run last logged a lack of space
 
+	pinnedMu sync.Mutex // guards pinned and pinnedAt, also during their query, so that only one runs
+	pinned   store.Pinned
+	pinnedAt time.Time
+
 	mu            sync.Mutex // guards the rest
 	oldest        *time.Time // the cached result of oldestQueued
 	oldestAt      time.Time  // when oldest was read
