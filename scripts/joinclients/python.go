@@ -12,7 +12,7 @@ var python = language{
 	dir:    clientsDir + "/source/python",
 	output: "workmanager.py",
 	modules: []string{
-		"models", "errors", "encoding", "rows", "values", "options", "hangs", "transport", "follow_ups", "timer", "signals", "chain", "turns", "waits",
+		"models", "errors", "encoding", "rows", "values", "options", "hangs", "transport", "follow_ups", "timer", "signals", "chain", "turns", "waits", "step_failures",
 		"execution", "runners", "awaiting", "batching", "bulk", "waiting", "watching", "steps", "deadlocks", "leasing", "renewals", "failures", "texts", "worker",
 		"loop_worker", "handler_process", "nodes", "client", "fake", "__init__",
 	},

@@ -52,7 +52,7 @@ _ABORT_TIMEOUT = 30.0  # for a cancelled work_async; it exceeds the sum of the w
 _JOBS_PER_READ = 100  # that jobs_async takes from its thread at once
 
 _DELAYED_STATES = ("retrying", "snoozed", "scheduled")
-_WAITING_STATES = (*_DELAYED_STATES, "held")  # of queued jobs; only filters have them
+_WAITING_STATES = (*_DELAYED_STATES, "unanswered", "held")  # of queued jobs; only filters have them
 
 # Not a Sequence, which a single ID is too.
 _JobList = Union[list[str], list[Job], list[Union[Job, str]], tuple[Union[Job, str], ...], set[str], frozenset[str]]
@@ -278,16 +278,27 @@ class Client:
         return self._apply_action("purge", job, where, dry_run, {})
 
     @overload
-    def retry(self, job: Job | str) -> Job: ...
+    def retry(self, job: Job | str, *, redo: str | None = None) -> Job: ...
     @overload
-    def retry(self, job: _JobList, *, dry_run: bool = False) -> Action: ...
+    def retry(self, job: _JobList, *, redo: str | None = None, dry_run: bool = False) -> Action: ...
     @overload
-    def retry(self, *, dry_run: bool = False, **where: Unpack[Filter]) -> Action: ...
+    def retry(self, *, redo: str | None = None, dry_run: bool = False, **where: Unpack[Filter]) -> Action: ...
     def retry(
-        self, job: Job | str | _JobList | None = None, *, dry_run: bool = False, **where: Unpack[Filter]
+        self,
+        job: Job | str | _JobList | None = None,
+        *,
+        redo: str | None = None,
+        dry_run: bool = False,
+        **where: Unpack[Filter],
     ) -> Job | Action:
-        """Queue a failed job again and return it, or retry the failed jobs of a list or a filter."""
-        return self._apply_action("retry", job, where, dry_run, {})
+        """Queue a failed job again and return it, or retry the failed jobs of a list or a filter.
+
+        redo names a failed step or run to repeat, even if the handler has acted on its failure. * matches any text.
+        A job that has none raises Error with the code "conflict", and is skipped in a list or a filter.
+        """
+        if redo == "":
+            raise ValueError('redo is empty; give the name of a failed step, or a pattern such as "page *"')
+        return self._apply_action("retry", job, where, dry_run, _given({"redo": redo}))
 
     @overload
     def reschedule(
@@ -323,6 +334,7 @@ class Client:
         """Move the start of a scheduled, snoozed or retrying job, by default to now, and return the job.
 
         A list or a filter may replace the job. A filter must have one of these three states.
+        A job that has waits_for is refused.
         """
         start = _given({"delay": _duration(delay), "run_at": _timestamp(run_at)})
         _reject_empty_time(start)
@@ -444,16 +456,23 @@ class Client:
         return await self._call_in_pool(self.purge, job, dry_run=dry_run, **where)
 
     @overload
-    async def retry_async(self, job: Job | str) -> Job: ...
+    async def retry_async(self, job: Job | str, *, redo: str | None = None) -> Job: ...
     @overload
-    async def retry_async(self, job: _JobList, *, dry_run: bool = False) -> Action: ...
+    async def retry_async(self, job: _JobList, *, redo: str | None = None, dry_run: bool = False) -> Action: ...
     @overload
-    async def retry_async(self, *, dry_run: bool = False, **where: Unpack[Filter]) -> Action: ...
     async def retry_async(
-        self, job: Job | str | _JobList | None = None, *, dry_run: bool = False, **where: Unpack[Filter]
+        self, *, redo: str | None = None, dry_run: bool = False, **where: Unpack[Filter]
+    ) -> Action: ...
+    async def retry_async(
+        self,
+        job: Job | str | _JobList | None = None,
+        *,
+        redo: str | None = None,
+        dry_run: bool = False,
+        **where: Unpack[Filter],
     ) -> Job | Action:
         """Like retry."""
-        return await self._call_in_pool(self.retry, job, dry_run=dry_run, **where)
+        return await self._call_in_pool(self.retry, job, redo=redo, dry_run=dry_run, **where)
 
     @overload
     async def reschedule_async(
@@ -598,22 +617,24 @@ class Client:
         return _new_submission(**arguments)
 
     def _apply_action(
-        self, do: str, target: Job | str | _JobList | None, where: Filter, dry_run: bool, start: dict[str, str]
+        self, do: str, target: Job | str | _JobList | None, where: Filter, dry_run: bool, options: dict[str, str]
     ) -> Job | Action:
         """Apply an action to the jobs that match a filter, to a list of jobs, or to one job."""
         if target is None:
-            return self._nodes.change_matching(do, _action_filter(where), dry_run, start)
+            return self._nodes.change_matching(do, _action_filter(where), dry_run, options)
 
         if isinstance(target, (list, tuple, set, frozenset)):
             _reject_filter(where, dry_run=False)
             if not target:
                 return Action(matched=0, changed=0, skipped=0, why="", would_change=0 if dry_run else None)
-            return self._nodes.change_matching(do, _listed_ids(target), dry_run, start)
+            return self._nodes.change_matching(do, _listed_ids(target), dry_run, options)
 
         _reject_filter(where, dry_run)
         if do == "reschedule":
-            return self._nodes.reschedule(target, start)
-        return {"cancel": self._nodes.cancel, "purge": self._nodes.purge, "retry": self._nodes.retry}[do](target)
+            return self._nodes.reschedule(target, options)
+        if do == "retry":
+            return self._nodes.retry(target, options)
+        return self._nodes.purge(target) if do == "purge" else self._nodes.cancel(target)
 
     def _work_with(self, config: _WorkerConfig) -> None:
         with _thread_runners(config.concurrency) as new_runner:

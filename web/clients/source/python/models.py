@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Literal, NamedTuple, TypedDict, Union
 
 Duration = Union[float, str, timedelta]
 """Seconds, a timedelta, or a string such as "10m"."""
+
+_State = Literal["queued", "leased", "completed", "failed", "cancelled"]
 
 
 class _Try(TypedDict, total=False):
@@ -39,6 +42,10 @@ class _WaitsFor(TypedDict, total=False):
 
     answers: list[str]
     children: int
+    sleep: bool
+    """The answers would only end sleeps."""
+    until: str
+    """The first deadline of the waits and sleeps."""
 
 
 class _StepEvent(TypedDict, total=False):
@@ -61,7 +68,7 @@ class _ChildTotals(TypedDict):
 
 class _JobFields(TypedDict):
     id: str
-    state: Literal["queued", "leased", "completed", "failed", "cancelled"]
+    state: _State
     kind: str
     attempts: int
     priority: int
@@ -93,6 +100,7 @@ class Job(_JobFields, total=False):
     run: str
     local_only: bool
     retries: int
+    max_backoff: str
     input_bytes: int
     preview: str
     arriving: bool
@@ -153,7 +161,7 @@ class ScheduleSlot(_ScheduleSlotFields, total=False):
 class Filter(TypedDict, total=False):
     """Selects the jobs that meet all its conditions. No value may be empty or None."""
 
-    state: Literal["queued", "leased", "completed", "failed", "cancelled", "retrying", "snoozed", "scheduled", "held"]
+    state: _State | Literal["retrying", "snoozed", "unanswered", "scheduled", "held"]
     kind: str
     group: str
     label: str
@@ -253,6 +261,15 @@ class TextUpdate(NamedTuple):
     """The job has ended, and this is the last update."""
     whole: bool
     """With ended: text is known to be all that the handler's last call has emitted."""
+
+
+class _Pending(NamedTuple):
+    """What a call of a handler waits for, or all calls of an attempt."""
+
+    answers: list[str]
+    children: dict[str, int]  # their number, by key
+    deadline: float = math.inf
+    is_sleep: bool = False  # it has answers, but nobody is expected to give one
 
 
 def _is_due(job: Job) -> bool:

@@ -447,16 +447,16 @@ class _Node:
             with contextlib.suppress(ValueError):
                 return request.parse(content)
         detail, code = _parse_problem(response.status, content)
-        is_proxy_outage = request.parse is not None and not code and response.status != 413
+        is_proxy = _is_proxy_response(response.status, code)
         may_peer_serve = _may_peer_serve(response)
-        if response.status in _TEMPORARY_STATUSES or is_proxy_outage:
+        if response.status in _TEMPORARY_STATUSES or (is_proxy and request.parse is not None):
             seconds = response.getheader("Retry-After", "")
             retry_after = int(seconds) if seconds.isdecimal() else 0
             refusal = Unavailable(f"{self.url}: {detail}", response.status, code)
             return _Failure(refusal, retry_after, may_peer_serve=may_peer_serve)
         if code in ("no_route", "method"):
             detail += " (the node may need an upgrade)"
-        if response.status in _NODE_STATUSES or code == "no_route":
+        if response.status in _NODE_STATUSES or code == "no_route" or is_proxy:
             return _Failure(Error(f"{self.url}: {detail}", response.status, code), may_peer_serve=may_peer_serve)
         raise Error(detail, response.status, code)
 
@@ -501,6 +501,11 @@ class _Node:
         if self._tls:
             return http.client.HTTPSConnection(self._host, self._port, context=self._tls)
         return http.client.HTTPConnection(self._host, self._port)
+
+
+def _is_proxy_response(status: int, code: str) -> bool:
+    """Report whether a refusal is not a node's. A proxy's 413 counts as one, since no repeat would pass."""
+    return not code and status not in (0, 413)
 
 
 def _may_peer_serve(response: http.client.HTTPResponse) -> bool:

@@ -2,44 +2,33 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
+import itertools
 import json
-import math
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
-from typing import NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
 
 from .chain import _Chain, _is_outage, _Link, _link_json, _refusal, _Unwind
 from .encoding import _base64, _to_json, _to_seconds
 from .errors import Error, JobFailed, Permanent, Snooze
-from .models import Duration, Job
+from .models import Duration, Job, _Pending
 from .options import _DAY, _MAX_DELAY, _new_submission
 from .values import _encode
 
 _REFUSED_CHILD_DELAY = 5.0  # in seconds
 
 _CHILD_FIELDS = ("id", "state", "error", "output_type")  # that a run saves
-
-# A node's limits.
-_MAX_WAITS = 100  # that can wake a job; the others count at its next attempt
-_MAX_CHILDREN = 10_000
-
-
-@dataclass
-class _Pending:
-    """What a call waits for."""
-
-    deadline: float = math.inf
-    answers: list[str] = field(default_factory=list)
-    children: dict[str, int] = field(default_factory=dict)  # their number, by key
+_MAX_SAVED_OUTPUTS = 16 << 10  # a run saves outputs up to this total, so that a replay needs no request for them
+_MAX_WAKING_RUNS = 1000  # the others count at the job's next attempt; a node limits the size of a wait
+_MAX_CHILDREN = 10_000  # a node's limit
 
 
 class _Ended(NamedTuple):
-    """What a run or a wait returns or raises."""
+    """The result of a run or a wait. A value that is a JobFailed is raised."""
 
     value: object
-    error: JobFailed | None = None
-    has_failure: bool = False
+    failures: Sequence[JobFailed] = ()
 
 
 class _AnswerWait:
@@ -47,7 +36,8 @@ class _AnswerWait:
 
     verb = "wait"
 
-    def __init__(self, timeout: Duration) -> None:
+    def __init__(self, timeout: Duration, is_sleep: bool = False) -> None:
+        self._is_sleep = is_sleep
         self._seconds = max(_to_seconds(timeout, "timeout"), 0)
         if self._seconds > _MAX_DELAY:
             raise ValueError(f"a wait lasts at most 366 days, not {timeout!r}")
@@ -61,7 +51,7 @@ class _AnswerWait:
 
             deadline = chain.save_deadline(name, nodes.now() + self._seconds)
             if nodes.now() < deadline:
-                return _Pending(deadline, answers=[question])
+                return _Pending([question], {}, deadline, self._is_sleep)
             chain.persist(nodes.put_answer, chain.job_id, question, b"null", unless="conflict")  # refuses a late one
         return _Ended(_link_json(link))
 
@@ -99,16 +89,32 @@ class _Run:
                 children = [_retry_if_failed(chain, child) for child in children]
                 chain.mark_children_retried(name, digest)
             if any(child["state"] in ("queued", "leased") for child in children):
-                return _Pending(children={start.id: len(children)})
+                return _Pending([], {start.id: len(children)})
+            link = chain.save(name, "children", self._encode_ended(chain, children))
 
-            states = [{key: value for key, value in child.items() if key in _CHILD_FIELDS} for child in children]
-            link = chain.save(name, "children", _to_json(states).encode())
+        saved = _link_json(link)
+        failures = [JobFailed(child) for child in saved if child["state"] != "completed"]
+        if self._raises(saved):
+            return _Ended(failures[0], failures)
 
-        children = _link_json(link)
-        failed = [child for child in children if child["state"] != "completed"]
-        if failed and not self._return_exceptions:
-            return _Ended(None, JobFailed(failed[0]), has_failure=True)
-        return _Ended(_child_results(chain, children), has_failure=bool(failed))
+        outputs = _read_outputs(chain, saved)
+        return _Ended([_child_result(child, outputs.get(child["id"])) for child in saved], failures)
+
+    def _raises(self, children: list[Job]) -> bool:
+        return not self._return_exceptions and any(child["state"] != "completed" for child in children)
+
+    def _encode_ended(self, chain: _Chain, children: list[Job]) -> bytes:
+        """Return the outcome that is saved. It has the outputs if they are small, and the handler gets them."""
+        is_small = sum(child.get("output_bytes", 0) for child in children) <= _MAX_SAVED_OUTPUTS
+        outputs = _read_outputs(chain, children) if is_small and not self._raises(children) else {}
+
+        saved = []
+        for child in children:
+            fields = {key: value for key, value in child.items() if key in _CHILD_FIELDS}
+            if child["id"] in outputs:
+                fields["data"] = _base64(outputs[child["id"]])
+            saved.append(fields)
+        return _to_json(saved).encode()
 
     def _submit(self, chain: _Chain, start: _Link) -> list[Job]:
         """Return the children, and submit those that do not exist yet."""
@@ -129,31 +135,37 @@ class _Run:
 
 def _suspend(chain: _Chain, attempt: int, waits: list[_Pending]) -> Snooze:
     """Store the open waits of an attempt, and return the snooze that they can end."""
-    answers = [name for wait in waits[:_MAX_WAITS] for name in wait.answers]
-    children = {key: count for wait in waits[:_MAX_WAITS] for key, count in wait.children.items()}
+    questions = [name for wait in waits if not wait.is_sleep for name in wait.answers]
+    sleeps = [name for wait in waits if wait.is_sleep for name in wait.answers]
+    runs = (run for wait in waits for run in wait.children.items())
+    children = dict(itertools.islice(runs, _MAX_WAKING_RUNS))
     deadline = min(wait.deadline for wait in waits)
 
-    chain.persist(chain.nodes.put_wait, chain.job_id, attempt, answers, children, deadline)
+    pending = _Pending(questions + sleeps, children, deadline, is_sleep=bool(sleeps) and not questions)
+    chain.persist(chain.nodes.put_wait, chain.job_id, attempt, pending)
     return Snooze(min(deadline - chain.nodes.now(), _DAY))
 
 
 def _retry_if_failed(chain: _Chain, child: Job) -> Job:
     if child["state"] == "failed":  # one that is purged, or has lost its input, stays so
-        child = chain.persist(chain.nodes.retry, child, unless="not_failed") or child
+        child = chain.persist(chain.nodes.retry, child, {}, unless="not_failed") or child
     return child
 
 
-def _child_results(chain: _Chain, children: list[Job]) -> list[object]:
-    """Return the decoded output of each child, or its JobFailed."""
-    completed = [child for child in children if child["state"] == "completed"]
-    outputs = iter(chain.persist(chain.nodes.outputs, completed))
-    return [
-        _decode_output(child, next(outputs)) if child["state"] == "completed" else JobFailed(child)
-        for child in children
-    ]
+def _read_outputs(chain: _Chain, children: list[Any]) -> dict[str, bytes]:
+    """Return the outputs of the completed children by ID. It downloads those that are not saved."""
+    outputs = {child["id"]: base64.b64decode(child["data"]) for child in children if "data" in child}
+    missing = [child for child in children if child["state"] == "completed" and "data" not in child]
+    for child, output in zip(missing, chain.persist(chain.nodes.outputs, missing)):
+        outputs[child["id"]] = output
+    return outputs
 
 
-def _decode_output(child: Job, output: bytes) -> object:
+def _child_result(child: Job, output: bytes | None) -> object:
+    """Return the decoded output of a child, or its JobFailed if it has none."""
+    if output is None:
+        return JobFailed(child)
+
     media_type = child.get("output_type", "")
     if media_type.startswith("application/json"):
         return json.loads(output)
