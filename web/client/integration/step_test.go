@@ -392,6 +392,35 @@ func TestStep_stoppingWorkerBeginsNoneAndReleasesTheJob(t *testing.T) {
 	}
 }
 
+// The step stops its own worker, and another branch meets that stop before the step fails.
+func TestStep_stopsExcuseOnlyAFewOfItsFailures(t *testing.T) {
+	t.Parallel()
+	for name, loop := range workerLoops {
+		t.Run(name, func(t *testing.T) {
+			withSteps(t, func(s *stepTest) {
+				id := submitToK(s.T, s.c, client.Task{Retries: -1})
+				for range jobs.MaxExcuses + 1 {
+					ctx, stop := context.WithTimeout(s.Context(), time.Minute)
+					loop(ctx, s.c, time.Minute, client.JSONHandler(func(ctx context.Context, _ string, job client.Leased) (any, error) {
+						time.AfterFunc(time.Second, func() { _, _ = s.step(ctx, job, "other", 0) })
+						return job.Step(ctx, "infer", func(context.Context) (any, error) {
+							s.record("infer")
+							stop()
+							time.Sleep(2 * time.Second)
+							return nil, errFlaky
+						})
+					}))
+					stop()
+				}
+
+				if got := s.result(id); !strings.HasPrefix(got, "failed") || !strings.Contains(got, "flaky") || len(s.calls) != jobs.MaxExcuses+1 {
+					s.Errorf("got %s with the calls %q, want a failure at the last stop", got, s.calls)
+				}
+			})
+		})
+	}
+}
+
 // roundTripFunc is an http.RoundTripper.
 type roundTripFunc func(*http.Request) (*http.Response, error)
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os/exec"
 	"strings"
 	"sync"
@@ -124,6 +125,57 @@ func TestStep_orderShipsOrIsRefunded(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestStep_brokenWorkerBesideAGoodOneCausesNoRefund(t *testing.T) {
+	withSteps(t, func(s *stepTest) {
+		for worker, failure := range map[string]error{"good": nil, "broken": errFlaky} {
+			options := client.ServeOptions{Worker: worker, Log: slog.New(slog.DiscardHandler)}
+			startServe(s.T, s.c, options, client.JSONHandler(func(ctx context.Context, _ string, job client.Leased) (any, error) {
+				shipped, err := job.Step(ctx, "ship", func(context.Context) (bool, error) {
+					time.Sleep(time.Second)
+					return true, failure
+				})
+				if err != nil {
+					return s.step(ctx, job, "refund", 0)
+				}
+				return shipped, nil
+			}))
+		}
+
+		var orders []jobs.ID
+		for range 6 {
+			orders = append(orders, s.submit())
+		}
+		for _, id := range orders {
+			s.want(s.result(id), "true", "")
+		}
+	})
+}
+
+func TestStep_whoseChildDiesOfAStopBeforeItsWorkerIsReleased(t *testing.T) {
+	terminated := exec.Command("sh", "-c", "kill $$").Run()
+	withSteps(t, func(s *stepTest) {
+		handle := func(ctx context.Context, _ string, job client.Leased) (any, error) {
+			converted, err := job.Step(ctx, "convert", func(context.Context) (bool, error) {
+				if s.record("convert") == 1 {
+					return false, terminated
+				}
+				return true, nil
+			})
+			if err != nil {
+				return s.step(ctx, job, "fallback", 0)
+			}
+			return converted, nil
+		}
+		id := submitToK(s.T, s.c, client.Task{Retries: -1})
+		stop := s.serve(handle)
+		time.Sleep(500 * time.Millisecond)
+		stop()
+
+		s.serve(handle)
+		s.want(s.result(id), "true", "convert convert")
+	})
 }
 
 func TestStep_hasTheRetriesAndTheBackoffOfItsJob(t *testing.T) {
