@@ -1,8 +1,7 @@
 // Reads jobs and waits for their ends, over a bounded number of connections.
 //
 // Concurrent waits and follows share the polls of a Watcher. A call asks for its job alone if it is the client's only
-// one, for which that is cheaper, or if the Watcher has no answer. It then polls through a request pool. While further
-// calls are queued in that pool, as at a node of the last release, polls are short.
+// one, for which that is cheaper, or if the Watcher has no answer. It then polls through a request pool.
 
 import { Buffer } from "node:buffer";
 
@@ -16,7 +15,6 @@ import { POLL, setDeadline, SLOW_WAIT, Watcher } from "./watching.mjs";
 /** @import { RequestOptions, Transport } from "./transport.mjs" */
 /** @import { News } from "./watching.mjs" */
 
-const SHARED_POLL = 0.5; // instead of POLL, while other calls are queued
 const POOL_SIZE = 32; // concurrent polls, and as many other reads
 
 /**
@@ -48,7 +46,7 @@ const POOL_SIZE = 32; // concurrent polls, and as many other reads
 /** Lets POOL_SIZE calls run at once, and the others in their order of arrival. */
 class RequestPool {
   /** @type {Set<QueuedCall>} */
-  queue = new Set();
+  #queue = new Set();
   #free = POOL_SIZE;
   #transport;
 
@@ -99,12 +97,12 @@ class RequestPool {
       const call = {
         since: now(),
         leave: (reason) => {
-          this.queue.delete(call);
+          this.#queue.delete(call);
           clearTimeout(timeout);
           resolve(reason);
         },
       };
-      this.queue.add(call);
+      this.#queue.add(call);
       signal?.addEventListener("abort", () => call.leave({ error: signal.reason }));
     });
   }
@@ -116,7 +114,7 @@ class RequestPool {
    */
   #release(failure) {
     const { retryFor, servedAt } = this.#transport;
-    for (const call of this.queue) {
+    for (const call of this.#queue) {
       const outage = failure ? now() - Math.max(call.since, servedAt) : 0;
       if (outage < Math.max(retryFor, RESPONSE_TIMEOUT)) {
         call.leave({ retryFor: Math.max(retryFor - outage, 0) });
@@ -277,8 +275,7 @@ export class JobReader {
   async #askAlone({ id, timeout, deadline, signal }, poll) {
     const pollUntilDeadline = (/** @type {number} */ retryFor) => {
       const left = Math.max(deadline - now(), 0);
-      const seconds = this.#polls.queue.size > 0 ? SHARED_POLL : POLL;
-      return poll(Math.min(seconds, left), Math.min(retryFor, left));
+      return poll(Math.min(POLL, left), Math.min(retryFor, left));
     };
 
     let result;

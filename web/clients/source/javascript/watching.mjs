@@ -25,7 +25,7 @@ const WATCHABLE_ID = /^[0-9A-Za-z-]{1,64}$/; // another could make the node refu
 
 /**
  * What a poll has found. Without a field, the caller must ask for its job alone. That request explains an unknown job
- * or a refusal, finds a job that only the peer has, and works at a node of the last release.
+ * or a refusal, and finds a job that only the peer has.
  * @typedef {object} News
  * @property {Job} [job] The ended job.
  * @property {string} [output] In base64.
