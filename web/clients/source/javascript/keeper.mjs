@@ -1,6 +1,7 @@
 // Renews a worker's leases from a thread while a handler blocks the event loop, as execFileSync does.
 
 import { Buffer } from "node:buffer";
+import process from "node:process";
 import { Worker as Thread } from "node:worker_threads";
 
 import { now } from "./encoding.mjs";
@@ -22,9 +23,16 @@ const KEEPER_CODE = String.raw`
   const watches = new Map();
   parentPort.on("message", ({ id, table, settings }) => {
     clearInterval(watches.get(id));
+    if (settings?.defaultCAs) trust(settings.defaultCAs);
     if (table) watches.set(id, watch(id, table, settings));
     else watches.delete(id);
   });
+
+  // An equal list is not set, since it would replace OpenSSL's store, which no list shows.
+  function trust(certificates) {
+    const tls = load("node:tls");
+    if (certificates.join() !== tls.getCACertificates().join()) tls.setDefaultCACertificates(certificates);
+  }
 
   // Renews a worker's leases whenever its heartbeat stands still.
   function watch(id, table, settings) {
@@ -228,7 +236,7 @@ export class LeaseKeeper {
 
   static #startThread() {
     // Without the flags and NODE_OPTIONS, the thread loads none of the application's --import modules.
-    const thread = new Thread(KEEPER_CODE, { eval: true, execArgv: [], env: {} });
+    const thread = new Thread(KEEPER_CODE, { eval: true, execArgv: [], env: { ...process.env, NODE_OPTIONS: "" } });
     thread.on("message", ({ id, reason }) => {
       const keeper = LeaseKeeper.#keepers.get(id);
       if (keeper) keeper.#warn(reason);

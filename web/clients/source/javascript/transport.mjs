@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import process from "node:process";
-import { createSecureContext } from "node:tls";
+import tls from "node:tls";
 
 import { now, sleep } from "./encoding.mjs";
 import { duration, Unavailable, WorkmanagerError } from "./errors.mjs";
@@ -216,7 +216,9 @@ export class Transport {
   access() {
     const urls = this.#nodes.map((node) => node.url);
     const hasTLS = urls.some((url) => url.startsWith("https:"));
-    return { urls, token: this.#token, ca: hasTLS ? readCA(this.#ca) : undefined };
+    const ca = hasTLS ? readCA(this.#ca) : undefined;
+    const defaultCAs = hasTLS && !ca ? tls.getCACertificates?.() : undefined; // each thread has its own
+    return { urls, token: this.#token, ca, defaultCAs };
   }
 
   /**
@@ -514,7 +516,7 @@ class Node {
 /** @param {string | undefined} ca A certificate, or undefined for the system's. */
 function newTLSAgent(ca) {
   // With the option ca, each request would build the pool's key from the whole certificate, several times.
-  return new https.Agent({ keepAlive: true, secureContext: ca ? createSecureContext({ ca }) : undefined });
+  return new https.Agent({ keepAlive: true, secureContext: ca ? tls.createSecureContext({ ca }) : undefined });
 }
 
 /**

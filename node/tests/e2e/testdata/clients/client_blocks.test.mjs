@@ -1,13 +1,15 @@
 // Tests of handlers that block the event loop or never return, against the node in WORKMANAGER_NODE.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { describe, test } from "node:test";
+import { rootCertificates } from "node:tls";
+import { promisify } from "node:util";
 import { Client } from "../../../../../web/clients/workmanager.mjs";
 import { startProxy, startWorker, until } from "./client_helpers.mjs";
 
@@ -35,10 +37,10 @@ function tempFile(t, name, content) {
 }
 
 /** Submits jobs, the last of which blocks, and runs a script until that one has started. */
-async function startBlocked(t, script, { specs = [{}], flags = [], env, client = CLIENT, intercept } = {}) {
+async function startBlocked(t, script, { specs = [{}], flags = [], env, client = CLIENT, intercept, tls } = {}) {
   const kind = randomUUID();
   const jobs = await queue.submitMany(specs.map((spec, i) => ({ kind, name: i === specs.length - 1 ? "block" : "wait", ...spec })));
-  const { url, requests } = await startProxy(t, { intercept });
+  const { url, requests } = await startProxy(t, { intercept, tls });
   const args = [...flags, "--input-type=module", "-e", `import { Client } from "${client}"; ${PRELUDE} ${script}`, kind];
   const child = spawn(process.execPath, args, { env: { ...process.env, WORKMANAGER_NODE: url, ...env } });
   t.after(() => {
@@ -162,6 +164,24 @@ describe("a blocked worker", { concurrency: true, timeout: 120_000 }, () => {
     await queue.wait(jobs[0]);
     assert.doesNotMatch(log(), /cannot renew leases while/);
   });
+
+  for (const [trust, flags, variables, setUp = ""] of [
+    ["--use-system-ca", ["--use-system-ca"], (ca) => ({ SSL_CERT_FILE: ca })],
+    ["--use-openssl-ca", ["--use-openssl-ca"], (ca, other) => ({ SSL_CERT_FILE: ca, NODE_EXTRA_CA_CERTS: other })],
+    ["NODE_EXTRA_CA_CERTS", [], (ca) => ({ NODE_EXTRA_CA_CERTS: ca })],
+    ["setDefaultCACertificates", [], (ca) => ({ CA: ca }), "tls.setDefaultCACertificates([fs.readFileSync(process.env.CA)]);"],
+  ]) {
+    test(`renews at a node that it trusts through ${trust}`, async (t) => {
+      const other = tempFile(t, "other.crt", rootCertificates[0]);
+      const keys = join(dirname(other), "keys");
+      await promisify(execFile)(process.env.WORKMANAGER_BINARY, ["init", "--node", "a=127.0.0.1", "--out", keys]);
+      const [cert, key] = ["node.crt", "node.key"].map((name) => readFileSync(join(keys, "a", name)));
+
+      const script = `const [fs, tls] = ["fs", "tls"].map(process.getBuiltinModule); ${setUp} await queue.work(kind, handle, { lease: 3 });`;
+      const { awaitRenewals } = await startBlocked(t, script, { flags, env: variables(join(keys, "ca.crt"), other), tls: { cert, key } });
+      await awaitRenewals(2);
+    });
+  }
 
   test("says why a renewal has failed", async (t) => {
     const intercept = (request, response) => request.url.startsWith("/v1/renewals") && response.writeHead(502).end();

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import http from "node:http";
+import https from "node:https";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../../../../../web/clients/workmanager.mjs";
@@ -17,10 +18,10 @@ export async function until(condition) {
   while (!(await condition())) await sleep(20);
 }
 
-/** Starts a proxy that records requests. It forwards those for which intercept returns a false value. */
-export async function startProxy(t, { intercept } = {}) {
+/** Starts a proxy that records requests. It forwards those for which intercept returns a false value. tls has its cert and key. */
+export async function startProxy(t, { intercept, tls } = {}) {
   const requests = [];
-  const server = http.createServer(async (incoming, response) => {
+  const server = (tls ? https : http).createServer({ ...tls }, async (incoming, response) => {
     const { url, method, headers } = incoming;
     const request = { url, headers, body: await buffer(incoming) };
     requests.push(request);
@@ -30,7 +31,7 @@ export async function startProxy(t, { intercept } = {}) {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close().closeAllConnections());
-  const url = `http://127.0.0.1:${server.address().port}`;
+  const url = `${tls ? "https" : "http"}://127.0.0.1:${server.address().port}`;
   return { url, requests, queue: new Client({ nodes: url, warn() {} }) };
 }
 
