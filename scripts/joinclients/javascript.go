@@ -11,7 +11,7 @@ var javaScript = language{
 	output: "workmanager.mjs",
 	modules: []string{
 		"models", "errors", "encoding", "values", "options", "signals", "transport", "plain_waits", "follow_ups", "batching", "bulk",
-		"stopping", "node_steps", "chain", "steps",
+		"stopping", "node_steps", "chain", "turns", "step_waits", "steps",
 		"texts", "execution", "leasing", "keeper", "worker", "handler_process", "watching", "waiting", "client", "fake", "index",
 	},
 	comment:     "//",

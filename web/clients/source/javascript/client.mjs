@@ -9,7 +9,7 @@ import { Unavailable, warnOnStderr, WorkmanagerError } from "./errors.mjs";
 import { workerConfig } from "./execution.mjs";
 import { currentParent, submitHeaders, takeFollowUp, watchWait } from "./follow_ups.mjs";
 import { HandlerProcess, takeHandlerSocket } from "./handler_process.mjs";
-import { NodeSteps } from "./node_steps.mjs";
+import { newNodeSteps } from "./node_steps.mjs";
 import {
   filterParams,
   HeaderSource,
@@ -33,9 +33,9 @@ import { Worker } from "./worker.mjs";
 
 /** @import { Buffer } from "node:buffer" */
 /** @import { Action, ActionOptions, Counts, Duration, Filter, FilterArgument, Handler, Handlers, Job } from "./models.mjs" */
-/** @import { JobHeaders, RescheduleOptions, Schedule, ScheduleOptions, SubmitArguments } from "./models.mjs" */
+/** @import { JobHeaders, RescheduleOptions, RetryOptions, Schedule, ScheduleOptions, SubmitArguments } from "./models.mjs" */
 /** @import { Limit, LimitOptions, NewJob, SubmitOptions, TextUpdate, WorkOptions } from "./models.mjs" */
-/** @import { FilterParams, Start } from "./options.mjs" */
+/** @import { ActionParams, FilterParams } from "./options.mjs" */
 /** @import { StepStore } from "./node_steps.mjs" */
 
 const ACTION_POLL = 0.25; // between requests for the progress of an action
@@ -43,13 +43,13 @@ const INTERRUPTIONS = ["stopping", "not_found", "unavailable"]; // the codes of 
 
 export const JOB_STATES = ["queued", "leased", "completed", "failed", "cancelled"];
 export const DELAYED_STATES = ["retrying", "snoozed", "scheduled"];
-export const WAITING_STATES = [...DELAYED_STATES, "held"]; // of queued jobs; only filters have them
+export const WAITING_STATES = [...DELAYED_STATES, "held", "unanswered"]; // of queued jobs; only filters have them
 
 /**
  * The methods by which the actions, jobs and count reach the jobs. FakeClient has its own.
  * @typedef {object} JobAccess
- * @property {(action: ActionName, job: Job | string, start: Start) => Promise<Job>} changeOne
- * @property {(action: ActionName, selection: FilterParams | string[], dryRun: boolean, start: Start) => Promise<Action>} changeMatching
+ * @property {(action: ActionName, job: Job | string, extra: ActionParams) => Promise<Job>} changeOne
+ * @property {(action: ActionName, selection: FilterParams | string[], dryRun: boolean, extra: ActionParams) => Promise<Action>} changeMatching
  * @property {(params: FilterParams, signal?: AbortSignal) => AsyncIterable<Job> | Iterable<Job>} matchingJobs
  * @property {(params: FilterParams) => Promise<Partial<Counts> | undefined>} [totals] Undefined if not all were counted.
  */
@@ -90,7 +90,7 @@ export class Client {
     this.#transport = new Transport(urls, token ?? process.env.WORKMANAGER_TOKEN ?? "", ca, retryFor, warn);
     this.#headers = new HeaderSource(headers, warn);
     this.#reader = new JobReader(this.#transport);
-    this.#stepStore = new NodeSteps(this.#transport, this.#reader);
+    this.#stepStore = newNodeSteps(this.#transport, this.#reader);
   }
 
   /**
@@ -283,11 +283,12 @@ export class Client {
   }
 
   /**
-   * Retries the failed jobs that match a filter.
+   * Retries the failed jobs that match a filter. With redo, it skips those that have no such failed step.
    * @template {never} [Erased=never]
    * @template {string} [Hidden=any]
    * @overload
-   * @param {FilterArgument<ActionOptions<keyof Kinds & string>, Hidden> | Erased} filter
+   * @param {FilterArgument<ActionOptions<keyof Kinds & string> & RetryOptions, Hidden> | Erased} filter
+   * @param {Erased} [options] Never given: the filter has the options.
    * @returns {Promise<Action | Erased>}
    */
   /**
@@ -296,7 +297,7 @@ export class Client {
    * @template {string} [Hidden=any]
    * @overload
    * @param {FilterArgument<readonly (Job | string)[], Hidden> | Erased} jobs
-   * @param {{dryRun?: boolean} | Erased} [options]
+   * @param {RetryOptions & {dryRun?: boolean} | Erased} [options]
    * @returns {Promise<Action | Erased>}
    */
   /**
@@ -305,11 +306,19 @@ export class Client {
    * @template {string} [Hidden=any]
    * @overload
    * @param {Job | string} job
+   * @param {RetryOptions | number} [options] A number is ignored, so that this can be the callback of map.
    * @returns {Promise<Job>}
    */
   /** @param {any[]} args */
   async retry(...args) {
-    return this.#change("retry", args[0], args[1], {});
+    const [target, options] = args;
+    const given = isFilter(target) ? target : options;
+    if (target?.id && target.redo) throw new TypeError('retry takes redo in a second argument, as in retry(job, { redo: "ship" })');
+    if (!Object.hasOwn(given ?? {}, "redo")) return this.#change("retry", target, options, {});
+
+    const { redo, ...rest } = given;
+    if (redo !== undefined) checkStepName(redo);
+    return isFilter(target) ? this.#change("retry", rest, options, { redo }) : this.#change("retry", target, rest, { redo });
   }
 
   /**
@@ -344,7 +353,7 @@ export class Client {
     const [target, options, extra] = args;
     rejectGuards(extra);
     rejectFilter(extra);
-    if (Array.isArray(target)) return this.#changeListed("reschedule", target, options);
+    if (Array.isArray(target)) return this.#changeListed("reschedule", target, options, {});
     if (!isFilter(target)) {
       if (target?.delay !== undefined || target?.runAt !== undefined) throw new TypeError("reschedule takes a job's time in a second argument, as in reschedule(job, { delay: 60 })");
       return this.#change("reschedule", target, options, rescheduleQuery(options));
@@ -358,37 +367,38 @@ export class Client {
    * @param {ActionName} action
    * @param {any} target
    * @param {any} options The caller's second argument. A dryRun in the wrong place must not be ignored.
-   * @param {Start} start
+   * @param {ActionParams} extra
    * @returns {Promise<Job | Action>}
    */
-  #change(action, target, options, start) {
-    if (Array.isArray(target)) return this.#changeListed(action, target, options);
+  #change(action, target, options, extra) {
+    if (Array.isArray(target)) return this.#changeListed(action, target, options, extra);
     if (!isFilter(target)) {
       rejectGuards(target);
       rejectGuards(options);
       rejectFilter(options);
-      return this.#access().changeOne(action, target, start);
+      return this.#access().changeOne(action, target, extra);
     }
     if (options !== undefined) throw new TypeError(`${action} takes a filter and its options in one object, such as { state: "retrying", dryRun: true }`);
     const { dryRun, ...filter } = target;
     if (Object.keys(filter).length === 0) throw new TypeError('give a job, its ID, or a filter such as { kind: "mail" }');
-    return this.#access().changeMatching(action, filterParams(filter), Boolean(dryRun), start);
+    return this.#access().changeMatching(action, filterParams(filter), Boolean(dryRun), extra);
   }
 
   /**
    * @param {ActionName} action
    * @param {(Job | string)[]} jobs
-   * @param {RescheduleOptions & {dryRun?: boolean}} [options]
+   * @param {RescheduleOptions & {dryRun?: boolean} | undefined} options
+   * @param {ActionParams} extra
    * @returns {Promise<Action>}
    */
-  async #changeListed(action, jobs, options = {}) {
+  async #changeListed(action, jobs, options = {}, extra) {
     if (typeof options !== "object" || options instanceof Date) throw new TypeError(`${action} takes a list's options in an object, such as { dryRun: true }`);
     const { dryRun, ...time } = options;
     if (action !== "reschedule") rejectUnknown(time);
     const start = rescheduleQuery(time);
 
     if (jobs.length === 0) return { matched: 0, changed: 0, skipped: 0, why: undefined, would_change: dryRun ? 0 : undefined };
-    return this.#access().changeMatching(action, listedIDs(jobs), Boolean(dryRun), start);
+    return this.#access().changeMatching(action, listedIDs(jobs), Boolean(dryRun), { ...start, ...extra });
   }
 
   /** @returns {JobAccess} */
@@ -540,10 +550,10 @@ class NodeAccess {
   }
 
   /** @type {JobAccess["changeOne"]} */
-  changeOne(action, job, start) {
+  changeOne(action, job, extra) {
     if (action === "cancel") return this.#transport.json("DELETE", jobPath(job));
     if (action === "purge") return this.#transport.json("DELETE", jobPath(job), { query: { purge: "true" } });
-    return this.#transport.json("POST", `${jobPath(job)}/${action}`, { query: start });
+    return this.#transport.json("POST", `${jobPath(job)}/${action}`, { query: extra });
   }
 
   /** @type {NonNullable<JobAccess["totals"]>} */
@@ -556,9 +566,9 @@ class NodeAccess {
   }
 
   /** @type {JobAccess["changeMatching"]} */
-  async changeMatching(action, selection, dryRun, start) {
+  async changeMatching(action, selection, dryRun, extra) {
     const target = Array.isArray(selection) ? { ids: selection } : { filter: selection };
-    const body = JSON.stringify({ do: action, ...target, dry_run: dryRun, ...start });
+    const body = JSON.stringify({ do: action, ...target, dry_run: dryRun, ...extra });
     const headers = { "Content-Type": "application/json" };
     const filter = target.filter ?? {};
     const begin = () => this.#transport.json("POST", "/v1/jobs/actions", { body, headers });

@@ -37,6 +37,7 @@
  * @property {string} [run]
  * @property {boolean} [local_only]
  * @property {number} [retries]
+ * @property {string} [max_backoff]
  * @property {number} [input_bytes]
  * @property {string} [preview]
  * @property {boolean} [arriving]
@@ -88,6 +89,8 @@
  * @typedef {object} WaitsFor
  * @property {string[]} [answers]
  * @property {number} [children]
+ * @property {boolean} [sleep] The answers would only cut sleeps short.
+ * @property {string} [until] The first deadline of the waits and sleeps.
  */
 
 /**
@@ -136,7 +139,7 @@
  * Selects the jobs that meet all its conditions. No value may be empty or undefined.
  * @template {string} [Kind=string]
  * @typedef {object} Filter
- * @property {Job["state"] | "retrying" | "snoozed" | "scheduled" | "held" | undefined} [state]
+ * @property {Job["state"] | "retrying" | "snoozed" | "scheduled" | "held" | "unanswered" | undefined} [state]
  * @property {Kind | undefined} [kind]
  * @property {string | undefined} [group]
  * @property {string | undefined} [label]
@@ -168,6 +171,8 @@
  */
 
 /** @typedef {{delay?: Duration, runAt?: Time}} RescheduleOptions */
+
+/** @typedef {{redo?: string | undefined}} RetryOptions redo names failed steps or runs to repeat, even final ones; * matches any text. */
 
 /**
  * The result of cancel, purge, retry or reschedule with a list or a filter.
@@ -204,7 +209,8 @@
  *   while the job runs. Bytes are a stream of UTF-8. It never blocks or fails.
  * @property {<T>(name: string, action: () => T) => Promise<Saved<Awaited<T>>>} step Calls action and saves its value, or
  *   returns the value that an earlier attempt has saved under name. A name may be used once in an attempt. If action
- *   throws, that is saved too, and step throws StepFailed. So catch errors, validate and set timeouts inside action.
+ *   throws, the attempt ends as in waitFor, and the step is tried again: each has the job's retries. Its last failure,
+ *   or a Permanent, is saved, and step throws StepFailed. So catch expected errors and set timeouts inside action.
  * @property {Run & RunKeepingFailures} run Runs a child job for each input, and returns their outputs in order: JSON
  *   values, text, bytes, or null. If a child fails, run throws JobFailed once all have ended. The inputs must be equal
  *   in each attempt. It suspends the job, as waitFor does.
@@ -241,11 +247,16 @@
  */
 
 /**
+ * The messages of AI libraries may hold bytes in place of text, or a link. Those stay as declared, so that a saved
+ * message is still one for the compiler. Only an array type, unlike a mapped one, may be recursive.
  * @template T
- * @typedef {T extends string | number | boolean | bigint | null | undefined ? T
+ * @template [Union=T]
+ * @typedef {T extends string | number | boolean | bigint | null | undefined | {type: "url", url: object} ? T
+ *   : [T, string] extends [ArrayBufferView | ArrayBuffer, Union] ? T
  *   : T extends {toJSON(): infer Form} ? Form
  *   : T extends ReadonlySet<infer Item> ? JSONForm<Item>[]
  *   : T extends ReadonlyMap<string, infer Value> ? Record<string, JSONForm<Value>>
+ *   : T extends readonly (infer Item)[] ? (Item[] extends T ? JSONForm<Item>[] : {[Key in keyof T]: JSONForm<T[Key]>})
  *   : T extends Function ? undefined
  *   : T extends object ? {[Key in keyof T]: JSONForm<T[Key]>}
  *   : T} JSONForm

@@ -14,9 +14,10 @@ import { objectWith } from "./transport.mjs";
  * Where the steps, answers, waits and children of jobs are kept. A method throws the errors of the API.
  * @typedef {object} StepStore
  * @property {() => number} time Returns the Unix time.
+ * @property {(job: string) => Promise<Job>} readJob
  * @property {(job: string, after?: string) => Promise<{steps: ListedStep[], more: boolean, ended: boolean}>} readSteps
  * @property {(job: string, step: string) => Promise<Buffer>} readValue
- * @property {(job: string, after: string | undefined, name: string, type: string, value: Buffer) => Promise<string>} storeStep
+ * @property {(job: string, after: string | undefined, name: string, type: string, value: Buffer) => Promise<{id: string}>} storeStep
  * @property {(job: string, name: string) => Promise<Buffer>} readAnswer
  * @property {(job: Job | string, name: string, json: string) => Promise<unknown>} storeAnswer
  * @property {(job: Attempt, wait: JobWait) => Promise<unknown>} storeWait
@@ -26,89 +27,40 @@ import { objectWith } from "./transport.mjs";
  */
 
 /** @typedef {{id: string, name: string, type: string, bytes: number, value?: string}} ListedStep */
-
-/** @typedef {{answers: string[], children: Record<string, number>, timeout?: number}} JobWait */
-
+/** @typedef {{answers: string[], children: Record<string, number>, timeout?: number, sleep?: true}} JobWait */
 /** @typedef {{data: unknown, input: {body: Buffer, type: string}, options: SubmitOptions}} Child */
 
 /**
- * Keeps steps at the nodes.
- * @implements {StepStore}
+ * @param {Transport} transport
+ * @param {JobReader} reader
+ * @returns {StepStore}
  */
-export class NodeSteps {
-  #transport;
-  #reader;
+export function newNodeSteps(transport, reader) {
+  const withID = { parse: objectWith("id") };
+  const asJSON = { ...withID, headers: { "Content-Type": "application/json" } };
 
-  /**
-   * @param {Transport} transport
-   * @param {JobReader} reader
-   */
-  constructor(transport, reader) {
-    this.#transport = transport;
-    this.#reader = reader;
-  }
+  return {
+    time: () => Date.now() / 1000,
+    readJob: (job) => transport.request("GET", jobPath(job), withID),
+    readSteps: (job, after) => transport.request("GET", `${jobPath(job)}/steps`, { query: { after }, parse: objectWith("steps") }),
+    readValue: (job, step) => transport.request("GET", `${jobPath(job)}/steps/${step}`),
+    storeStep: (job, after, name, type, body) => {
+      return transport.request("POST", `${jobPath(job)}/steps`, { ...withID, query: { after, name, type }, body });
+    },
 
-  time() {
-    return Date.now() / 1000;
-  }
+    readAnswer: (job, name) => transport.request("GET", `${jobPath(job)}/answer`, { query: { name } }),
+    storeAnswer: (job, name, body) => transport.request("PUT", `${jobPath(job)}/answer`, { ...asJSON, query: { name }, body }),
+    storeWait: (job, wait) => transport.request("PUT", `${jobPath(job.id)}/waits/${job.attempt}`, { ...asJSON, body: JSON.stringify(wait) }),
 
-  /** @type {StepStore["readSteps"]} */
-  readSteps(job, after) {
-    return this.#transport.request("GET", `${jobPath(job)}/steps`, { query: { after }, parse: objectWith("steps") });
-  }
-
-  /** @type {StepStore["readValue"]} */
-  readValue(job, step) {
-    return this.#transport.request("GET", `${jobPath(job)}/steps/${step}`);
-  }
-
-  /** @type {StepStore["storeStep"]} */
-  async storeStep(job, after, name, type, body) {
-    const saved = await this.#transport.request("POST", `${jobPath(job)}/steps`, { query: { after, name, type }, body, parse: objectWith("id") });
-    return saved.id;
-  }
-
-  /** @type {StepStore["readAnswer"]} */
-  readAnswer(job, name) {
-    return this.#transport.request("GET", `${jobPath(job)}/answer`, { query: { name } });
-  }
-
-  /** @type {StepStore["storeAnswer"]} */
-  storeAnswer(job, name, json) {
-    return this.#put(`${jobPath(job)}/answer`, json, { name });
-  }
-
-  /** @type {StepStore["storeWait"]} */
-  storeWait({ id, attempt }, wait) {
-    return this.#put(`${jobPath(id)}/waits/${attempt}`, JSON.stringify(wait));
-  }
-
-  /** @type {StepStore["submitChildren"]} */
-  submitChildren({ id, headers }, kind, children) {
-    const calls = children.map(({ data, input, options }, index) => {
-      const query = { ...submitQuery(options), parent: id };
-      const submission = { kind, key: options.key, query, headers, input, start: now(), isFollowUp: false, parent: "" };
-      return { index, given: { data, options }, submission, line: bulkLine(submission) };
-    });
-    return new BulkSubmit(this.#transport, calls).run(0);
-  }
-
-  /** @type {StepStore["retryChild"]} */
-  retryChild(child) {
-    return this.#transport.json("POST", `${jobPath(child)}/retry`);
-  }
-
-  /** @type {StepStore["readOutput"]} */
-  readOutput(child) {
-    return this.#reader.output(child, Infinity, undefined);
-  }
-
-  /**
-   * @param {string} path
-   * @param {string} body
-   * @param {Record<string, string>} [query]
-   */
-  #put(path, body, query) {
-    return this.#transport.request("PUT", path, { query, body, headers: { "Content-Type": "application/json" }, parse: objectWith("id") });
-  }
+    retryChild: (child) => transport.request("POST", `${jobPath(child)}/retry`, withID),
+    readOutput: (child) => reader.output(child, Infinity, undefined),
+    submitChildren: ({ id, headers }, kind, children) => {
+      const calls = children.map(({ data, input, options }, index) => {
+        const query = { ...submitQuery(options), parent: id };
+        const submission = { kind, key: options.key, query, headers, input, start: now(), isFollowUp: false, parent: "" };
+        return { index, given: { data, options }, submission, line: bulkLine(submission) };
+      });
+      return new BulkSubmit(transport, calls).run(0);
+    },
+  };
 }

@@ -39,7 +39,7 @@ const FILTERS = {
   since: "since",
 };
 
-/** @typedef {{delay?: string, run_at?: string}} Start The new start of a rescheduled job. */
+/** @typedef {{delay?: string, run_at?: string, redo?: string}} ActionParams A reschedule's new start, or the steps that a retry repeats. */
 
 /** @typedef {Record<string, any>} FilterParams A Filter with the API's names and values. */
 
@@ -424,7 +424,7 @@ export function parseSince(text) {
 
 /**
  * Returns the seconds from now to a valid start.
- * @param {Start} start
+ * @param {ActionParams} start
  */
 export function startDelay({ delay, run_at }) {
   return run_at ? (parseTime("run_at", String(run_at)) - Date.now()) / 1000 : parseDelay(delay ?? 0);

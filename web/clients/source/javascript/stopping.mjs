@@ -2,11 +2,12 @@
 
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { now } from "./encoding.mjs";
+import { now, sleep } from "./encoding.mjs";
 import { causeChain, Permanent, property, Snooze } from "./errors.mjs";
 import { stopSignals } from "./signals.mjs";
 
 const SAME_STOP = 1; // a signal or a failure this close to a signal belongs to it
+const STOP_POLL = 0.025;
 
 // A shell exits with 130 or 143 if one of these signals ends its command, and ffmpeg and ssh exit with 255.
 /** @type {unknown[]} */
@@ -19,6 +20,18 @@ const INTERRUPTED_EXITS = ["SIGINT", "SIGTERM", 130, 143, 255];
 function isInterruptedChild(error) {
   const isChild = ["signal", "exitCode"].some((name) => property(error, name) !== undefined);
   return isChild && ["signal", "exitCode", "status", "code"].some((name) => INTERRUPTED_EXITS.includes(property(error, name)));
+}
+
+/**
+ * Waits a moment for a stop if a signal has ended a child, which may get that before the worker does.
+ * @type {(error: unknown, isStopping: () => unknown) => Promise<void>}
+ */
+export async function awaitStopOfChild(error, isStopping) {
+  if (!causeChain(error).some(isInterruptedChild)) return;
+
+  const deadline = now() + SAME_STOP;
+  while (!isStopping() && now() < deadline) await sleep(STOP_POLL);
+  await nextTurn(); // after a blocked event loop, timers run before the signal is read
 }
 
 /** What a worker knows of its stop. */

@@ -143,6 +143,34 @@ export async function monitored(requestID: string | undefined) {
   await queue.work("sweep", (job) => job.headers.requestID, { onError: (error, job) => error instanceof Permanent || job.retriesLeft === 0 });
 }
 
+type Json = string | number | boolean | null | readonly Json[] | { [key: string]: Json | undefined };
+type Dated = Date | Dated[] | { [key: string]: Dated };
+
+// As in the AI SDK.
+type Source = string | Uint8Array | ArrayBuffer | Buffer | URL | { type: "url"; url: URL };
+type Message = { role: "tool"; output: Json } | { role: "user"; content: string | { type: "file"; data: Source }[] };
+
+export async function savedTypes(job: Attempt, json: Json, dated: Dated, messages: Message[]) {
+  json = await job.step("json", () => json);
+  json = await job.step("dated", () => dated);
+  messages.push(...(await job.step("reply", async () => ({ messages }))).messages);
+
+  const pair: [string, number] = await job.step("pair", (): [Date, number] => [new Date(), 1]);
+  const { links, bytes } = await job.step("page", () => ({ links: [new URL("https://example.com")], bytes: new Uint8Array() }));
+  const texts: string[] = links;
+  // @ts-expect-error bytes inside a saved object are JSON
+  bytes.subarray(1);
+}
+
+export async function redo(queue: Client, job: Job): Promise<[Job, Action, Action]> {
+  const { retries, max_backoff, waits_for } = job;
+  const wait: [boolean | undefined, string | undefined] = [waits_for?.sleep, waits_for?.until];
+  await queue.count({ state: "unanswered" });
+  // @ts-expect-error only retry takes redo
+  await queue.cancel({ kind: "order", redo: "ship" });
+  return [await queue.retry(job, { redo: "ship" }), await queue.retry([job], { redo: "ship" }), await queue.retry({ kind: "order", redo: "page *" })];
+}
+
 export async function steps(job: Attempt<Kinds["mail"]>, fake: FakeClient<Kinds>) {
   const plan = await job.step("plan", async () => ({ topics: ["a"], at: new Date(), seen: new Set([1]) }));
   const saved: { topics: string[]; at: string; seen: number[] } = plan;
