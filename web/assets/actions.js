@@ -27,9 +27,9 @@ document.addEventListener("keydown", (e) => {
   e.stopPropagation();
 }, { capture: true });
 
-/** Shows a notice until it is closed or the page changes. */
-export function notify(text, level = "good") {
-  notice = text && { text, level };
+/** Shows a notice until it is closed or the page changes. One that describes a state also ends when isTrue returns false. */
+export function notify(text, level = "good", isTrue = () => true) {
+  notice = text && { text, level, isTrue };
   changed();
 }
 
@@ -55,6 +55,7 @@ export const onFirstClick = (act) => (e) => {
 };
 
 export function Dialogs() {
+  if (notice && !notice.isTrue()) notice = null;
   return html`<${Ask} ask=${question} close=${() => showDialog(null)} />
     <div id="notice" role="status">${notice && html`<p class=${"bulk " + notice.level}>${plain(notice.text)}
       <button class="small" onClick=${() => notify("")}>Close</button></p>`}</div>`;
@@ -133,6 +134,16 @@ function questionFor(action, target, plan) {
   return { yes: "Cancel " + jobs, text: effects.filter(Boolean).join(" ") + final };
 }
 
+/** Says what a cancel or a purge does beyond the jobs that it counts, unless none of them can have a child or a parent. */
+function describeFamily(action, target, known) {
+  const verb = { cancel: "cancelled", purge: "purged" }[action];
+  if (!verb || isPrivate() || target.filter?.kind === "sha512") return "";
+
+  const mayHaveChildren = target.filter || known.some((j) => j.kind && j.attempts > 0);
+  const mayFailParent = action === "cancel" && (target.filter || known.some((j) => j.parent));
+  return [mayHaveChildren && `Any child jobs are ${verb} too.`, mayFailParent && "Cancelling a child fails its parent."].filter(Boolean).join(" ");
+}
+
 /** Lists all conditions by which a target selects its jobs. */
 function describeTarget(target) {
   if (target.ids) return describeFilter({ state: [...new Set(target.states)].map(stateWord).join(" or ") });
@@ -147,8 +158,9 @@ export async function confirmAction(action, target, known = [], then) {
     const owners = await describeOwners(action, target, known);
     if (!isLatest()) return;
 
+    const why = plan.why ? `: ${plan.why}.` : ".";
     if (plan.would_change === 0 && !plan.runs) {
-      notify(`Nothing to do: 0 of ${plural(plan.jobs, "job")} would change.`, "warn");
+      notify(`Nothing to do: 0 of ${plural(plan.jobs, "job")} would change${why}`, "warn");
       then?.();
       refresh();
       return;
@@ -156,9 +168,10 @@ export async function confirmAction(action, target, known = [], then) {
 
     const ask = questionFor(action, target, plan);
     const unchanged = plan.jobs - plan.would_change;
-    const skipped = unchanged > 0 && `${count(unchanged)} of the ${count(plan.jobs)} selected jobs will be skipped.`;
+    const skipped = unchanged > 0 && `${count(unchanged)} of the ${count(plan.jobs)} selected jobs will be skipped${plain(why)}`;
     const run = () => startAction(action, target, plan).then(then);
-    showDialog({ ...ask, title: ask.yes + "?", text: [describeTarget(target), owners, ask.text, skipped].filter(Boolean).join("\n"), run });
+    const lines = [describeTarget(target), owners, describeFamily(action, target, known), ask.text, skipped];
+    showDialog({ ...ask, title: ask.yes + "?", text: lines.filter(Boolean).join("\n"), run });
   } catch (e) {
     if (isLatest()) notifyError(e);
   }
@@ -175,7 +188,7 @@ export const pauseOf = (kind) => state.status?.pauses?.find((p) => p.kind === ki
 /** Names the pauses that remain after a resume. */
 function notifyRemaining({ pauses }) {
   const names = (pauses ?? []).map((p) => p.kind ?? "the queue");
-  notify(names.length ? `Still paused: ${names.join(", ")}.` : "", "warn");
+  notify(names.length ? `Still paused: ${names.join(", ")}.` : "", "warn", () => (pauses ?? []).every((p) => pauseOf(p.kind)));
 }
 
 /** The operator's pause or resume button, for a kind or for the whole queue. */

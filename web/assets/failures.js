@@ -1,6 +1,6 @@
 // Failed or retrying jobs, grouped by error and kind, with the probable cause.
 import { html, useState } from "./lib/preact-htm.js";
-import { count, plain, plural, uncolour, when } from "./format.js";
+import { count, plain, plural, seconds, uncolour, when } from "./format.js";
 import { jobsURL } from "./data.js";
 import { canRetry, confirmAction } from "./actions.js";
 import { useFiltered } from "./filters.js";
@@ -29,6 +29,12 @@ const variants = {
 function causesOf(failures) {
   const causes = failures.flatMap((f) => f.by_kind.map((k) => ({ ...k, error_key: f.error_key })));
   return causes.sort((a, b) => b.jobs - a.jobs);
+}
+
+/** Returns the causes of a folded card. The last is the newest of the others, which old failures must not hide. */
+function fold(causes) {
+  const others = causes.slice(foldedCauses - 1).sort((a, b) => seconds(b.first_at) - seconds(a.first_at));
+  return [...causes.slice(0, foldedCauses - 1), ...others.slice(0, 1)];
 }
 
 /** Omits the exit code, and the middle of a long error. The cause is often at its end, after a query or a piece of code. */
@@ -82,7 +88,7 @@ export function Failures({ filter, state = "failed", jobs, brief }) {
   const [isExpanded, setExpanded] = useState(false);
   const [list, error] = useFiltered(jobs > 0 && "v1/failures", all, { limit: brief ? foldedCauses : 20 }, 3);
   const causes = causesOf(list?.failures ?? []);
-  const shown = isExpanded ? causes : causes.slice(0, foldedCauses);
+  const shown = isExpanded ? causes : fold(causes);
   const canExpand = !brief && causes.length > foldedCauses;
   const isCut = canExpand ? isExpanded && list.more : list?.more || shown.length < causes.length;
   const atLeast = list?.at_least ? "+" : "";
@@ -98,6 +104,6 @@ export function Failures({ filter, state = "failed", jobs, brief }) {
     <${Problem} error=${error} />
     <ul class="rows groups live">${shown.map((cause) => html`<${Cause} key=${cause.kind + " " + cause.error_key} cause=${cause} filter=${all} atLeast=${atLeast} />`)}</ul>
     <p class="hint foot">${canExpand && html`<button class="link" onClick=${() => setExpanded(!isExpanded)}>${isExpanded ? "Show fewer" : "Show " + plural(causes.length - shown.length, "more cause")}</button>`}
-      ${isCut && html`<span>These are the most frequent errors.</span>`}</p>
+      ${isCut && html`<span>These are the most frequent and the newest errors.</span>`}</p>
   <//>`;
 }

@@ -8,7 +8,7 @@ import { beginRequest, notify, Pause } from "./actions.js";
 import { Charts } from "./activity.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
-import { Blocked, breakable, describeLimit, KindStatus, NoWorker } from "./kinds.js";
+import { Blocked, breakable, describeLimit, KindStatus, NoWorker, UnansweredLink } from "./kinds.js";
 import { Card, Choice, errorText, InputPreview, jobTitle, Problem, text, Tile } from "./parts.js";
 import { Schedules } from "./schedules.js";
 
@@ -235,7 +235,7 @@ export function KindPage({ kind }) {
   return html`<p class="crumb"><a href="#/kinds">← Kinds</a></p>
     <section class="card live" id="kind" aria-label="The kind">
       <div class="split"><div><h2 class="title">${breakable(plain(k.program ?? kind))}</h2><${KindStatus} k=${k} /></div><${Pause} kind=${kind} large /></div>
-      <${NoWorker} k=${k} /><${Blocked} k=${k} /><${Problem} error=${error} />
+      <${NoWorker} k=${k} /><${Blocked} k=${k} /><${UnansweredLink} kind=${kind} delayed=${k.delayed} /><${Problem} error=${error} />
     </section>
     <${Tiles} k=${k} />
     ${kind === hashKind ? html`<${Chart} />` : html`<${Details} k=${k} />`}`;

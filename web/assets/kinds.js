@@ -16,8 +16,18 @@ function isStarting(k) {
   return s?.kinds ? s.kinds.some(({ kind, starting }) => starting && kind === k.kind) : s?.forecast.state === "starting";
 }
 
-/** Reports whether a kind has due program jobs that no worker may lease, and none is coming. */
-export const hasNoWorker = (k) => !takesNoWorkers() && k.unserved > 0 && !k.paused && !isStarting(k);
+/** Reports whether the status has unserved jobs of a kind, or for a client of any kind. */
+function isUnserved(k) {
+  const s = state.status;
+  const counts = s?.kinds ? s.kinds.find(({ kind }) => kind === k.kind) : s?.all_kinds;
+  return counts?.unserved > 0;
+}
+
+/**
+ * Reports whether a kind has due program jobs that no worker may lease, and none is coming. k is polled, so the status
+ * must agree: it stops saying that a worker is coming as soon as one has come.
+ */
+export const hasNoWorker = (k) => !takesNoWorkers() && k.unserved > 0 && !k.paused && isUnserved(k) && !isStarting(k);
 
 /** The measures of a kind's need for attention, most urgent first. Activity has only three levels, so that rows seldom move. */
 const measures = [
@@ -110,6 +120,13 @@ export function Blocked({ k }) {
   }
   if (!k.blocked || !k.limit?.per_label) return null;
   return html`<p class="hint" id="blocked">${plural(k.blocked, "job")} cannot start: at most ${count(k.limit.per_label)} of each label may run at once.</p>`;
+}
+
+/** Links to the unanswered jobs of a kind or of all, if any job is snoozed. Their number would be too costly to poll. */
+export function UnansweredLink({ kind, delayed }) {
+  const [snoozed] = useData(delayed > 0 && "v1/jobs" + query({ kind, state: "snoozed", limit: 1 }), 10);
+  if (!snoozed?.jobs.length && !snoozed?.more) return null;
+  return html`<p class="say">Some jobs are snoozed. <a href=${jobsURL({ state: "unanswered", kind })}>See which wait for an answer</a></p>`;
 }
 
 /** Lets a line break between the words of a kind's name. */

@@ -176,10 +176,11 @@ async function drainListed(drained) {
   return f;
 }
 
-/** Reports the end of "Stop all", once the fleet lists no worker. */
+/** Reports the end of "Stop all", once the fleet lists no worker, and until launches are resumed. */
 function notifyStopped(f) {
-  if (f.incomplete) notify(`Launches are paused, but some workers may still run: ${f.incomplete}.`, "warn");
-  else notify("All workers were drained and have exited, and launches are paused.");
+  const isStillPaused = () => state.status.fleet.pause_asked;
+  if (f.incomplete) notify(`Launches are paused, but some workers may still run: ${f.incomplete}.`, "warn", isStillPaused);
+  else notify("All workers were drained and have exited, and launches are paused.", "good", isStillPaused);
 }
 
 /** Drains every instance that the fleet lists, for at least stopWindow and until none is left, and reports the outcome. */

@@ -7,7 +7,7 @@ import { Pause } from "./actions.js";
 import { Chart } from "./chart.js";
 import { Failures } from "./failures.js";
 import { MyJobs } from "./jobs.js";
-import { describeRetrying, hasNoWorker, KindList, useKinds } from "./kinds.js";
+import { describeRetrying, hasNoWorker, KindList, UnansweredLink, useKinds } from "./kinds.js";
 import { describeWorkers, instanceCount, perHour, session } from "./machines.js";
 import { Card, message, Problem, text, Tile, workerURL } from "./parts.js";
 import { Runs } from "./runs.js";
@@ -55,10 +55,13 @@ function summarize(s, retrying) {
  */
 function summarizeForUser(s, list) {
   const [summary, reason] = summarize(s, list?.retrying ?? 0);
-  const isAboutJobs = !["idle", "split"].includes(s.forecast.state) && !isPaused(s);
-  if (state.you.role !== "client" || !isAboutJobs) return { summary, reason };
+  const { jobs = { queued: 0, leased: 0 } } = s.all_kinds ?? {};
+  const allOpen = s.queued + s.leased + jobs.queued + jobs.leased;
+  if (state.you.role !== "client" || allOpen === 0 || isPaused(s)) return { summary, reason };
 
-  const isShared = s.clients.with_open_jobs > 1;
+  const isShared = s.clients.with_open_jobs > 1 || allOpen > s.clients.own_open_jobs; // an operator's jobs have no owner
+  if (s.forecast.state === "split") return { summary, reason: isShared ? "All clients: " + reason : reason };
+
   const listsNone = list && !list.more && list.kinds.every((k) => k.totals.queued + k.totals.leased === 0);
   const hasNone = s.clients.own_open_jobs === 0 || isShared && listsNone; // own_open_jobs counts schedules too
   if (hasNone) return { summary: "You have no open jobs", reason: `All clients: ${summary}.`, isUnaffected: true };
@@ -127,6 +130,7 @@ function Forecast({ s, list }) {
     ${s?.pauses?.map((p) => (p.kind || !isPaused(s)) && html`<${PauseLine} p=${p} />`)}
     ${names && html`<${Warning}>${unserved.some((k) => k.workers.length) ? "No present worker may take some jobs of" : "No worker offers"} <strong>${names}</strong>.<//>`}
     <${Retrying} kinds=${kinds} total=${retrying} />
+    <${UnansweredLink} delayed=${s?.all_kinds?.delayed} />
     ${failing && html`<${Warning}><a href="#/kinds">${failing}</a>: ${text(abridgeList(schedules, 3))}.<//>`}
     <${Announcement} headline=${s ? headline : ""} topic=${f?.state + level} /></div>
     <div class="group">${!isUnaffected && html`<${WorkerHelp} s=${s} unserved=${unserved} />`}<${Pause} /></div>

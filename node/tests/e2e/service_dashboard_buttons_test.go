@@ -17,6 +17,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"workmanager/ec2/ec2test"
+	"workmanager/jobs"
 	"workmanager/jobs/jobstest"
 	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/tests/e2e/harness"
@@ -49,7 +50,7 @@ func (m *team) failJobs(n int, kind, reason string) {
 func (m *team) tickAll(kind string, n int) {
 	m.t.Helper()
 	m.open("#/jobs?kind=" + kind)
-	m.says("#list", fmt.Sprint(n, " jobs"), "--kind "+kind)
+	m.says("#list", jobs.Plural(n, "job"), "--kind "+kind)
 	m.do(chromedp.Click(`input[aria-label="Select all shown"]`))
 }
 
@@ -57,6 +58,79 @@ func TestDashboard_buttonsDoWhatTheySay(t *testing.T) {
 	m := newTeam(t)
 	m.login("operator")
 	m.script(watchRequests)
+
+	m.part(t, "a client without jobs does not take another's delayed jobs for its own", func(*testing.T) {
+		for range 2 {
+			id := m.submitJob("operator", "remind", "delay=1h", "{}")
+			defer m.call("operator", "DELETE", "v1/jobs/"+id, "")
+		}
+		defer m.script(watchRequests)
+		defer m.login("operator")
+		m.login("jonas")
+		m.says("#forecast", "2 jobs delayed")
+		m.check("the headline is the client's own", `document.querySelector("#forecast-text").innerText === "You have no open jobs."`)
+
+		id := m.submitJob("jonas", "remind", "delay=1h", "{}")
+		defer m.call("operator", "DELETE", "v1/jobs/"+id, "")
+		m.says("#forecast-text", "All clients: Nothing due, 3 jobs delayed")
+	})
+
+	m.part(t, "an old list of kinds does not deny a worker that has come", func(*testing.T) {
+		m.submitJob("mara", "resize", "", "{}")
+		m.open("#/")
+		m.says("#forecast", "No worker offers resize")
+		m.script(`window.unfrozen = fetch; window.fetch = (url, options) => url.startsWith("v1/kinds") ? new Promise(() => {}) : unfrozen(url, options)`)
+		defer m.script(`window.fetch = unfrozen`)
+
+		lease := m.lease("resize", "w1")
+		defer m.call("operator", "PUT", lease, "")
+		m.says("#forecast-text", "1 resize job running")
+		m.lacks("#main", "No worker offers", "no worker")
+	})
+
+	m.part(t, "a new cause is shown before older and more frequent ones", func(*testing.T) {
+		for _, cause := range []string{"exit 1", "exit 2", "exit 3"} {
+			m.failJobs(2, "sync", cause)
+		}
+		m.failJobs(1, "sync", "token revoked")
+		m.open("#/jobs?state=failed&kind=sync")
+		m.says("#failures", "Show 1 more cause", "token revoked")
+	})
+
+	m.part(t, "an action says what it does to a family", func(*testing.T) {
+		parent := m.submitJob("mara", "agent", "", "{}")
+		defer m.call("mara", "DELETE", "v1/jobs/"+parent, "")
+		lease := m.lease("agent", "w1")
+		m.call("mara", "POST", "v1/kinds/dig/jobs?parent="+parent, "{}", api.HeaderIdempotencyKey, "k/0")
+		m.call("mara", "PUT", "v1/jobs/"+parent+"/waits/1", `{"children":{"k":1}}`, "Content-Type", "application/json")
+		m.call("operator", "DELETE", lease+"?back=true&retry_after=24h", "")
+
+		const ofParent, ofChild = "Any child jobs are cancelled too.", "Cancelling a child fails its parent."
+		for _, c := range []struct{ kind, said, omitted string }{{"dig", ofChild, ofParent}, {"agent", ofParent, ofChild}} {
+			m.tickAll(c.kind, 1)
+			m.click("Cancel 1…")
+			m.says("dialog[open]", "Cancel 1 job?", c.said)
+			m.lacks("dialog[open]", c.omitted)
+			m.click("Go back")
+		}
+		m.click("Run 1 now…")
+		m.says("#notice", "Nothing to do", "waits for 1 child job")
+
+		for page, link := range map[string]string{"#/": "#/jobs?state=unanswered", "#/kind/agent": "#/jobs?state=unanswered&kind=agent"} {
+			m.open(page)
+			m.holds(time.Minute, `document.querySelector('#main a[href="`+link+`"]')`)
+		}
+	})
+
+	m.part(t, "a held Enter does not confirm a dialog", func(*testing.T) {
+		m.open("#/")
+		m.click("Pause the queue")
+		m.says("dialog[open]", "Pause the queue?")
+		m.check("the key is ignored", `!document.querySelector("#ask-field").dispatchEvent(
+			new KeyboardEvent("keydown", { key: "Enter", repeat: true, bubbles: true, cancelable: true }))`)
+		m.click("Go back")
+		m.lacks("#forecast", "Paused")
+	})
 
 	m.part(t, "a cause lists its exact errors, and each is retried alone", func(t *testing.T) {
 		const h5py, psycopg2 = "No module named 'h5py'", "No module named 'psycopg2'"
@@ -366,4 +440,8 @@ func TestDashboard_stopAllDrainsLateInstances(t *testing.T) {
 		fake.Shutdown(i.ID)
 	}
 	m.until(fleetTimeout, "#notice", "All workers were drained")
+
+	m.call("operator", "POST", "v1/fleet?do=resume", "")
+	m.says("#fleet", "Pause launches")
+	m.lacks("#notice", "All workers")
 }

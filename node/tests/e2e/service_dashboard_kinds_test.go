@@ -186,6 +186,11 @@ func TestDashboard_saysWhyTheJobsOfAKindAreBlocked(t *testing.T) {
 	m.call("operator", "POST", "v1/work/export?worker=w1&lease=1h", "")
 	m.says("#kind", "2 blocked", "2 jobs cannot start: at most 1 of each label")
 
+	m.call("operator", "POST", "v1/queue", `{"pause":true,"kind":"export"}`, "Content-Type", "application/json")
+	m.says("#kind", "paused")
+	m.holds(30*time.Second, `!/blocked|cannot start/.test(document.querySelector("#kind").innerText)`)
+	m.call("operator", "POST", "v1/queue", `{"pause":false,"kind":"export"}`, "Content-Type", "application/json")
+
 	m.check("the form is marked", `(document.querySelector("form.limits").dataset.old = "yes", true)`)
 	m.fill("#concurrency", "4"+kb.Enter)
 	m.says("#limits", "now 4 at once and 1 per label")
