@@ -46,6 +46,7 @@ func TestSearch(t *testing.T) {
 			"guarantees#can-a-job-run-twice": {"can my jobs run twice?", "job running twice"},
 			"guarantees#planned-restarts":    {"plan a restart"},
 			"operations#backup-and-restore":  {"back up"},
+			"approvals#human-in-the-loop":    {"human in the loop", "human-in-the-loop"},
 
 			"troubleshooting#a-job-waits":      {"job stays queued"},
 			"troubleshooting#the-disk-is-full": {"my disk is full", "data directory keeps growing"},
