@@ -177,7 +177,8 @@ func (c *stepChain) countTries(name string, called map[string]bool) int {
 	for other, tries := range c.tries {
 		_, isCalled := called[other]
 		_, isFinished := c.outcomes[other]
-		if other == name || !isCalled && !isFinished {
+		isUnknown := !isCalled && !isFinished
+		if other == name || isUnknown {
 			attempts = append(attempts, tries...)
 		}
 	}
