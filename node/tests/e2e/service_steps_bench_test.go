@@ -3,15 +3,26 @@
 package e2e
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"io"
+	"log"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"workmanager/jobs/jobstest"
 	"workmanager/node/tests/e2e/harness"
 	"workmanager/web/api"
 )
@@ -134,6 +145,67 @@ func BenchmarkSteps_answer(b *testing.B) {
 			b.ReportMetric(percentile(lags, float64(rank)/100).Seconds()*1000, fmt.Sprintf("%s-p%d-ms", where, rank))
 		}
 	}
+}
+
+// BenchmarkSteps_runLoop measures a job that makes 200 run calls one after another, in each client. WORKMANAGER_E2E_RUNS
+// sets another number. To measure another release, name its source tree in WORKMANAGER_E2E_CLIENTS, and its binary in
+// WORKMANAGER_E2E_BINARY:
+//
+//	go test -run '^$' -bench Steps_runLoop -benchtime 1x ./node/tests/e2e
+func BenchmarkSteps_runLoop(b *testing.B) {
+	runs := harness.EnvInt(b, "WORKMANAGER_E2E_RUNS", 200)
+	tree := cmp.Or(os.Getenv("WORKMANAGER_E2E_CLIENTS"), jobstest.Path())
+
+	for _, extension := range []string{".py", ".mjs", ".go"} {
+		b.Run(extension[1:], func(b *testing.B) {
+			n := harness.StartNode(b, b.TempDir(), nil, "--workers", "0")
+			var requests, reads atomic.Int64
+			forward := httputil.NewSingleHostReverseProxy(jobstest.Must(url.Parse(n.URL(""))))
+			forward.ErrorLog = log.New(io.Discard, "", 0) // the worker's end cancels its poll
+			proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				requests.Add(1)
+				if r.URL.Path == "/v1/watch" || strings.HasSuffix(r.URL.Path, "/output") {
+					reads.Add(1)
+				}
+				forward.ServeHTTP(w, r)
+			}))
+			b.Cleanup(proxy.Close)
+
+			worker := harness.Launch(b, "worker", append([]string{"env", "WORKMANAGER_NODE=" + proxy.URL}, runLoopCommand(b, tree, extension)...)...)
+			n.AwaitOutput(n.SubmitWith("tool", "", "1"), "1") // the worker's start is not measured
+			nodeBefore, workerBefore := n.CPUTime(), worker.CPUTime()
+			requests.Store(0)
+
+			job := api.Job{ID: n.SubmitWith("loop", "", fmt.Sprint(runs))}
+			for job.FinishedAt == nil && worker.Running() {
+				harness.Decode(b, n.Must(http.StatusOK, "GET", "/v1/jobs/"+job.ID+"?wait=10s", nil), &job)
+			}
+			nodeCPU, workerCPU := n.CPUTime()-nodeBefore, worker.CPUTime()-workerBefore
+			n.AwaitOutput(job.ID, fmt.Sprint(runs-1))
+
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(float64(reads.Load()), "output-reads")
+			b.ReportMetric(float64(requests.Load()), "requests")
+			b.ReportMetric(nodeCPU, "node-cpu-s")
+			b.ReportMetric(workerCPU, "worker-cpu-s")
+			b.ReportMetric(nodeCPU+workerCPU, "total-cpu-s")
+		})
+	}
+}
+
+// runLoopCommand returns the command of the worker client_run_loop in one language, with the client of a source tree.
+func runLoopCommand(b *testing.B, tree, extension string) []string {
+	source, dir := jobstest.Path("node/tests/e2e/testdata/clients/client_run_loop"), b.TempDir()
+	program := filepath.Join(dir, "client_run_loop")
+	if extension == ".go" {
+		if out, err := exec.Command("go", "build", "-C", tree, "-o", program, filepath.Join(source, "main.go")).CombinedOutput(); err != nil {
+			b.Fatalf("go build: %v\n%s", err, out)
+		}
+		return []string{program}
+	}
+
+	harness.Launch(b, "cp", "cp", source+extension, filepath.Join(tree, "web/clients/workmanager"+extension), dir).MustSucceed()
+	return []string{interpreters[extension], program + extension}
 }
 
 // withToken sends requests over TLS, with a token.
