@@ -99,3 +99,29 @@ func TestRenewSnooze_ignoresTheWaitOfAnEarlierAttempt(t *testing.T) {
 		t.Error("the plain snooze of the next attempt was renewed")
 	}
 }
+
+func TestIsFinal_isFalseWhileAJobMayRunAgain(t *testing.T) {
+	for rank, want := range map[Rank]bool{Open: false, Failed: false, Cancelled: true, Completed: true} {
+		if got := (Job{Rank: rank}).IsFinal(); got != want {
+			t.Errorf("a job that is %s: IsFinal() = %v", rank, got)
+		}
+	}
+	if !(Job{Rank: Failed, Purged: true}).IsFinal() {
+		t.Error("a failed job is not final after its purge")
+	}
+}
+
+func TestCheckChild_needsAKeyWithinTheLimitAndNoGroup(t *testing.T) {
+	for _, c := range []struct{ key, group, want string }{
+		{"k/9999", "", ""},
+		{"any key", "", ""},
+		{"", "", "needs an idempotency key"},
+		{"k/0", "g", "takes no group"},
+		{"a/b/10000", "", "at most 10,000"},
+	} {
+		err := (&TaskSpec{Group: Group{Key: c.group}}).CheckChild(c.key)
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("key %q, group %q: got %v, want %q", c.key, c.group, err, c.want)
+		}
+	}
+}
