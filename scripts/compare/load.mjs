@@ -1,19 +1,20 @@
-// The load for workmanager's JavaScript client and for BullMQ. sides.py starts it, and describes its protocol.
+// The load for workmanager's JavaScript client, BullMQ and DBOS. sides.py starts it, and describes its protocol.
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { setImmediate as endOfTurn, setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
+import { openSteps } from "./steps.mjs";
 
 /**
  * @typedef {object} Settings
- * @property {"workmanager" | "bullmq"} library
+ * @property {"workmanager" | "bullmq" | "dbos"} library
  * @property {string} path where the library is
  * @property {string} url
  * @property {string} [secret] a token or a password
  * @property {string} [ca]
  * @property {string} inputs
- * @property {"submit" | "single" | "batch" | "waiting" | "latency" | "drain" | "fan-out"} workload
+ * @property {"submit" | "single" | "batch" | "waiting" | "latency" | "drain" | "fan-out" | "steps" | "children" | "loop"} workload
  * @property {number} warm_up
  * @property {number} jobs
  * @property {number} nodes
@@ -36,6 +37,7 @@ const SUBMITTERS = 32;
 const BATCH_SUBMITTERS = 4;
 const BATCH_SIZE = 500;
 const CONCURRENCY = 50;
+const STEPS_PER_JOB = 10;
 const REPLICA_TIMEOUT_MS = 10_000;
 
 /** @type {Settings} */
@@ -135,13 +137,16 @@ async function submitEach(library, inputs, concurrency) {
 }
 
 /**
- * @param {Library} library
+ * Calls step for each batch of the given size, with the given number of calls in flight.
  * @param {Input[]} inputs
+ * @param {number} size
+ * @param {number} concurrency
+ * @param {(batch: Input[]) => Promise<unknown>} step
  */
-async function submitBatches(library, inputs) {
+async function forEachBatch(inputs, size, concurrency, step) {
   const batches = [];
-  for (let i = 0; i < inputs.length; i += BATCH_SIZE) batches.push(inputs.slice(i, i + BATCH_SIZE));
-  await forEach(batches, BATCH_SUBMITTERS, library.submitMany);
+  for (let i = 0; i < inputs.length; i += size) batches.push(inputs.slice(i, i + size));
+  await forEach(batches, concurrency, step);
   return {};
 }
 
@@ -185,11 +190,19 @@ function prepareFanOut(library) {
   };
 }
 
-/**
- * @param {Library} library
- * @returns {Promise<(inputs: Input[]) => Promise<object>>}
- */
-async function prepareWorkload(library) {
+function openLibrary() {
+  return settings.library === "bullmq" ? openBullMQ() : openWorkmanager();
+}
+
+/** @returns {Promise<(inputs: Input[]) => Promise<object>>} */
+async function prepareWorkload() {
+  if (["steps", "children", "loop"].includes(settings.workload)) {
+    const runJob = await openSteps(settings);
+    const callsPerJob = settings.workload === "steps" ? STEPS_PER_JOB : Infinity;
+    return (inputs) => forEachBatch(inputs, callsPerJob, CONCURRENCY, runJob);
+  }
+
+  const library = await openLibrary();
   switch (settings.workload) {
     case "submit":
       return (inputs) => submitEach(library, inputs, SUBMITTERS);
@@ -200,7 +213,7 @@ async function prepareWorkload(library) {
     case "fan-out":
       return prepareFanOut(library);
     default:
-      return (inputs) => submitBatches(library, inputs);
+      return (inputs) => forEachBatch(inputs, BATCH_SIZE, BATCH_SUBMITTERS, library.submitMany);
   }
 }
 
@@ -210,15 +223,18 @@ async function report(figures) {
   await once(process.stdin, "data");
 }
 
-/** @param {Library} library */
-async function measure(library) {
+async function measure() {
   const lines = readFileSync(settings.inputs, "latin1").split("\n", settings.warm_up + settings.jobs);
   const inputs = lines.map((line) => JSON.parse(line));
-  const workload = await prepareWorkload(library);
+  const workload = await prepareWorkload();
   await workload(inputs.splice(0, settings.warm_up));
   await report({});
   await report(await workload(inputs));
 }
 
-const opened = await (settings.library === "bullmq" ? openBullMQ() : openWorkmanager());
-await (settings.workload === "drain" ? opened.work(async () => {}) : measure(opened));
+if (settings.workload === "drain") {
+  const library = await openLibrary();
+  await library.work(async () => {});
+} else {
+  await measure();
+}

@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Measures this checkout beside BullMQ, Celery, arq, River and other commits, in interleaved rounds.
+"""Measures this checkout beside BullMQ, Celery, arq, River, DBOS and other commits, in interleaved rounds.
 
 Each measurement starts new servers on loopback, in a temporary directory. Every server syncs
 each commit, and handlers do nothing unless the part says so. Inputs are distinct JSON objects of
@@ -23,6 +23,10 @@ since concurrent polls would starve its worker.
 
 In py-follow, one process runs 300 jobs that each emit 10 chunks a second, and follows their texts.
 Its figures count the chunks as jobs, and "ms" is a chunk's median time from emit to its reader.
+
+In js-steps, js-children and js-loop, one process starts and runs the jobs, and the figures count
+each step or child as a job. Each returns an input. DBOS calls the parent workflow directly, and its
+children pass through a queue. It polls the queue and a child's result every 5 ms, not every second.
 
 A cell is the median of the rounds, with their minimum and maximum. A ratio is taken within each
 round. CPU time is user plus system time, with child processes and both nodes or both Redis servers.
@@ -90,6 +94,11 @@ def list_parts() -> Iterator[Part]:
     yield replace(drain, name="js-drain-tls", transport="tls", summary="js-drain with TLS, and a token or password")
     yield replace(keys, summary="js-submit with the caller's random key or jobId")
     yield replace(keys, name="js-submit-tls-keys", transport="tls", summary="js-submit-tls with such keys")
+
+    durable = partial(js, peers=("DBOS",))
+    yield durable("js-steps", workload="steps", jobs=5000, warm_up=2000, summary="ten steps per parent, 50 at a time")
+    yield durable("js-children", workload="children", jobs=1000, warm_up=500, summary="the children of one run call")
+    yield durable("js-loop", workload="loop", jobs=200, warm_up=50, summary="sequential run calls with one child each")
 
     py = partial(Part, language="py", jobs=5000, warm_up=1000, peers=("Celery",))
     yield py("py-submit", workload="submit", summary="submits from 32 threads")
@@ -162,7 +171,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Part]]:
     add("--scale", type=float, default=1, metavar="FACTOR", help="multiply the numbers of jobs by FACTOR")
     add("--size", type=int, action="append", default=[], metavar="BYTES", help="use inputs of BYTES; repeatable")
     add("--commit", action="append", default=[], help="also measure this commit's binary and clients; repeatable")
-    add("--no-peers", action="store_true", help="leave out BullMQ, Celery on Redis, arq and River")
+    add("--no-peers", action="store_true", help="leave out BullMQ, Celery on Redis, arq, River and DBOS")
     add("--binary", type=Path, metavar="FILE", help="use FILE instead of building the checkout")
     add("--dir", type=Path, default=tempfile.gettempdir(), help="create the files in DIR, on the disk to be measured")
     args = parser.parse_args()
@@ -246,9 +255,10 @@ def prepare_tools(scratch: Scratch, parts: list[Part], scale: float) -> Tools:
     if peers & {"BullMQ", "Celery", "arq"}:
         tools.redis = find_program("redis-server", "redis-server", "redis-server")
         versions.append(scratch.run([tools.redis, "--version"]).partition(" sha=")[0])
-    if "River" in peers:
+    if peers & {"River", "DBOS"}:
         tools.postgres = find_postgres()
         versions.append(scratch.run([tools.postgres / "postgres", "--version"]))
+    if "River" in peers:
         tools.river = build_go(scratch, HERE / "river", "river")
         river = ["go", "list", "-m", "-f", "River {{.Version}}", "github.com/riverqueue/river"]
         versions.append(scratch.run(river, cwd=HERE / "river"))
@@ -256,6 +266,10 @@ def prepare_tools(scratch: Scratch, parts: list[Part], scale: float) -> Tools:
         tools.bullmq = install(scratch, "WORKMANAGER_COMPARE_BULLMQ")
         version = "require('./node_modules/bullmq/package.json').version"
         versions.append("BullMQ " + scratch.run([tools.node, "-p", version], cwd=tools.bullmq))
+    if "DBOS" in peers:
+        tools.dbos = install(scratch, "WORKMANAGER_COMPARE_DBOS")
+        version = "require('./node_modules/@dbos-inc/dbos-sdk/package.json').version"
+        versions.append("DBOS " + scratch.run([tools.node, "-p", version], cwd=tools.dbos))
     if "Celery" in peers or any(part.our_library == "celery" for part in parts):
         tools.python = install(scratch, "WORKMANAGER_COMPARE_CELERY")  # our client runs in the same interpreter
         versions.append("Celery " + scratch.run([tools.python, "-c", "import celery; print(celery.__version__)"]))
@@ -283,9 +297,10 @@ def measure(side: Side, parent: Path, tools: Tools, part: Part) -> Figures:
             figures = side(scratch, tools, part)
         finally:
             signal.alarm(0)
-    if CLIENT_CPU in figures:
-        figures["total CPU µs/job"] = figures[CLIENT_CPU] + figures[SERVER_CPU]
-    return figures
+    if CLIENT_CPU not in figures:
+        return figures
+    headline = next(iter(figures))  # a rate or a time, beside which the total goes
+    return {headline: figures[headline], "total CPU µs/job": figures[CLIENT_CPU] + figures[SERVER_CPU], **figures}
 
 
 def format_number(value: float) -> str:

@@ -77,6 +77,7 @@ class Tools:
     arq_python: str = ""  # arq needs an older redis-py than Celery has; our side of its part runs here too
     node: str = ""
     bullmq: str = ""  # the parent of node_modules
+    dbos: str = ""  # likewise
     redis: str = ""
     postgres: Path = Path()  # the directory of its programs
     river: Path = Path()
@@ -267,4 +268,16 @@ def measure_river(_: Build, scratch: Scratch, tools: Tools, part: Part) -> Figur
     return {"server MB": memory / 1e6, "disk bytes/job": disk / part.jobs}
 
 
-PEERS = {"BullMQ": measure_bullmq, "Celery": measure_celery, "arq": measure_arq, "River": measure_river}
+def measure_dbos(_: Build, scratch: Scratch, tools: Tools, part: Part) -> Figures:
+    postgres = Postgres(scratch, tools.postgres)
+    library = _Library("dbos", tools.dbos, {"url": postgres.url}, [postgres.process], count_completed=lambda: 0)
+    return library.measure(scratch, tools, part)
+
+
+PEERS = {
+    "BullMQ": measure_bullmq,
+    "Celery": measure_celery,
+    "arq": measure_arq,
+    "River": measure_river,
+    "DBOS": measure_dbos,
+}

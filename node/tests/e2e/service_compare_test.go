@@ -27,13 +27,13 @@ func TestBench_compareMeasuresOurSide(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
-	parts := []string{"js-submit-pair", "js-submit-tls-keys", "js-drain-tls", "js-fan-out", "py-fan-out", "py-follow", "py-single", "py-handlers", "serve"}
+	parts := []string{"js-submit-pair", "js-submit-tls-keys", "js-drain-tls", "js-fan-out", "js-steps", "js-children", "py-fan-out", "py-follow", "py-single", "py-handlers", "serve"}
 	p := startCompare(t, dir, append([]string{"--rounds", "1", "--scale", "0.003"}, parts...)...)
 	if code := p.Wait(10 * time.Minute); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
 	for _, part := range parts {
-		table := regexp.MustCompile(`(?m)^` + part + `: .*\n.*client CPU.*server CPU.*\n  checkout +[0-9.,]*[1-9]`)
+		table := regexp.MustCompile(`(?m)^` + part + `: .*\n.*total CPU.*client CPU.*server CPU.*\n  checkout +[0-9.,]*[1-9]`)
 		if !table.MatchString(p.Out.String()) {
 			t.Errorf("no figures for the part %s in:\n%s", part, p.Out.String())
 		}
