@@ -206,6 +206,8 @@
 //	steps.go                   reads steps, and continues the work on large families
 //	steps_browse.go            the latest steps and the children of a job, as people see them
 //	steps_families.go          admits such rows, wakes their parents, and ends them with their parents
+//	steps_needed.go            counts the ended children that a purge by state spares
+//	steps_pinned.go            measures the bytes that open jobs with steps keep
 //
 // [Registry] reads the settings that are stored as job rows:
 //

@@ -8,12 +8,13 @@ import (
 	"workmanager/web/api"
 )
 
-// A purge that names a state makes room, and nobody can tell from a state which jobs are children. So it spares an ended
+// A purge that names a state makes room, and its caller may not know which of the jobs are children. So it spares an ended
 // child whose parent may run again, and would then read the child's outcome. Any other purge must erase all that it selects.
 
 // sparesChildren reports whether the action is a purge that names a state.
 func (a *action) sparesChildren() bool {
-	return a.Do == api.DoPurge && (a.state != "" || len(a.states) > 0)
+	namesState := a.state != "" || len(a.states) > 0
+	return a.Do == api.DoPurge && namesState
 }
 
 // checkNeeded returns an error if the action must spare a child. The check need not be part of the commit: a parent never

@@ -10,7 +10,7 @@ import (
 )
 
 // Each node accepts only the first answer to a name, but the two nodes may accept different ones at the same time. The
-// merge then keeps one of them. The peer's acknowledgment does not say which, and can overtake the peer's own answer. So a
+// merge then keeps one of them. The peer's acknowledgment does not report which, and can overtake the peer's own answer. So a
 // node looks the answer up at the peer before it confirms or serves it.
 
 const reasonAnswerUnconfirmed = "peer_timeout: the peer did not report whether it has another answer"
@@ -66,14 +66,15 @@ func (s *Steps) checkKept(ctx context.Context, answer *jobs.Row) error {
 	isOverruled, err := s.isOverruled(ctx, &answer.Job)
 
 	isInSync := s.pair.Unsynced() == "" && !s.pair.PeerCursor().Refilling()
-	isUnconfirmed := isInSync && (!isMerged || err != nil)
-	if isOverruled || isUnconfirmed {
+	isConfirmed := isMerged && err == nil
+	isPending := isInSync && !isConfirmed
+	if isOverruled || isPending {
 		return jobs.Errorf(jobs.CodeUnavailable, "the peer has not confirmed this answer, and may have another: try again, or use the peer").Retry(time.Second)
 	}
 	return nil
 }
 
-// isOverruled reports whether the peer has another answer that wins the merge. It fails if there is no peer to ask.
+// isOverruled reports whether the peer has another answer that wins the merge. It fails if the peer is unreachable.
 func (s *Steps) isOverruled(ctx context.Context, answer *jobs.Job) (bool, error) {
 	theirs, found, err := s.pair.Find(ctx, answer.ID)
 	return found && jobs.Conflict(*answer, jobs.Merge(*answer, theirs.Job)), err

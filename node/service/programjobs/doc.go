@@ -83,7 +83,8 @@
 //
 // [Steps] stores what a handler saves and waits for:
 //
-//	steps.go                       steps, answers and waits
+//	steps.go                       steps and waits
+//	answers.go                     answers, which the peer must confirm
 //	children.go                    child jobs
 //	redo.go                        voids the failures of steps before a retry
 package programjobs
