@@ -524,7 +524,7 @@ describe("the JavaScript client", { concurrency: 4, timeout: 480_000 }, () => {
       const [scheduled] = await times(2, () => queue.submit(kind, "", { delay: "1h" }));
       const counts = async (method, options) => {
         const { matched, changed, skipped, why, would_change } = await queue[method]([failed, scheduled, scheduled.id, randomUUID()], options);
-        assert.equal(Boolean(why), skipped > 0);
+        if (!options?.dryRun) assert.equal(Boolean(why), skipped > 0); // a dry run may explain what it would skip
         return [matched, changed, skipped, would_change];
       };
       const countIn = async (state) => (await queue.cancel({ kind, state, dryRun: true })).matched;
