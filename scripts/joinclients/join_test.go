@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -23,6 +24,21 @@ func TestJoin_committedFilesAreCurrent(t *testing.T) {
 		}
 		if string(got) != want {
 			t.Errorf("%s is out of date: edit only %s, and run go generate ./web", file, lang.dir)
+		}
+	}
+}
+
+func TestJoin_pythonModulesImportNoLaterOne(t *testing.T) {
+	modules, err := python.load(os.DirFS("../.."))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for n, m := range modules {
+		for _, i := range m.imports {
+			if i.isRelative() && slices.Contains(python.modules[n:], i.from[1:]) {
+				t.Errorf("%s: importing %s from a later module may close a circle", m.position(i.line), i.name)
+			}
 		}
 	}
 }

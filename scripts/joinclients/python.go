@@ -12,9 +12,10 @@ var python = language{
 	dir:    clientsDir + "/source/python",
 	output: "workmanager.py",
 	modules: []string{
-		"models", "errors", "encoding", "rows", "values", "options", "hangs", "transport", "follow_ups", "timer", "signals", "chain", "turns", "waits", "step_failures",
-		"execution", "runners", "awaiting", "batching", "bulk", "waiting", "watching", "steps", "deadlocks", "leasing", "renewals", "failures", "texts", "worker",
-		"loop_worker", "handler_process", "nodes", "client", "fake", "__init__",
+		"models", "errors", "encoding", "rows", "values", "options", "outcomes", "hangs", "transport", "follow_ups", "timer", "signals",
+		"awaiting", "batching", "bulk", "waiting", "watching", "nodes", "chain", "turns", "waits", "step_failures", "steps",
+		"attempt", "execution", "worker_config", "runners", "deadlocks", "leasing", "renewals", "failures", "texts", "worker",
+		"loop_worker", "handler_process", "client", "fake", "__init__",
 	},
 	comment:      "#",
 	separator:    "\n\n",

@@ -16,9 +16,9 @@ The logger "workmanager" gets warnings, and an error for each job that fails for
 
 from typing import TYPE_CHECKING
 
+from .attempt import Attempt, Handler
 from .client import Client
 from .errors import Error, JobFailed, Permanent, Retry, Snooze, StepFailed, SubmitFailed, Unavailable
-from .execution import Attempt, Handler
 from .fake import FakeClient
 from .models import Action, Counts, Filter, Job, Limit, Schedule, ScheduleSlot, Submission, TextUpdate
 

@@ -11,10 +11,10 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterable
+from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .errors import Unavailable
-from .execution import _Result
 from .transport import _RESPONSE_TIMEOUT, _cancellation
 
 if TYPE_CHECKING:
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from typing_extensions import ParamSpec  # type checkers have it built in
 
 _THREAD_IDLE = 5.0  # seconds; then a thread ends
+
+_Result = TypeVar("_Result")
 
 if TYPE_CHECKING:
     _Arguments = ParamSpec("_Arguments")
@@ -208,3 +210,18 @@ class _Pool:
 
         if not call.cancelled.is_set():
             self._is_outage = isinstance(call.error, Unavailable)
+
+
+def _call_in_thread(function: Callable[[], _Result]) -> Future[_Result]:
+    """Call a function in a new thread which, unlike an executor's, does not keep the process alive."""
+    future: Future[_Result] = Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(function())
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="workmanager", daemon=True).start()
+    return future

@@ -15,11 +15,11 @@ from datetime import datetime, tzinfo
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Union, cast, overload
 
-from .awaiting import _same_arguments, _wait_or_abort
+from .attempt import Handler
+from .awaiting import _call_in_thread, _Result, _same_arguments, _wait_or_abort
 from .deadlocks import _plain_wait
 from .encoding import _base64, _duration, _given, _parse_delay, _timestamp, _to_seconds
 from .errors import Error, _reject_empty_time, log
-from .execution import Handler, _call_in_thread, _handlers, _Result, _WorkerConfig
 from .handler_process import _HandlerProcess
 from .loop_worker import _LoopWorker
 from .models import Action, Counts, Duration, Filter, Job, Limit, Schedule, Submission, TextUpdate, _HeadersFunction
@@ -39,6 +39,7 @@ from .signals import _signals
 from .transport import _RESPONSE_TIMEOUT, _check_url, _Request, _split_nodes, _tls_context, _Transport, _trim
 from .values import _data_to_json, _encode
 from .worker import _Worker
+from .worker_config import _handlers, _WorkerConfig
 
 if TYPE_CHECKING:
     import asyncio  # slow to import, so each function that needs it imports it

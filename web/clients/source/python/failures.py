@@ -8,9 +8,10 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from .errors import log
-from .execution import _TICK, _excused
 from .leasing import _Lease
+from .outcomes import _excused
 from .signals import _AttemptFailure
+from .worker_config import _TICK
 
 
 class _DelayedFailure(NamedTuple):

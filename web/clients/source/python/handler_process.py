@@ -19,29 +19,20 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, Union
 
+from .attempt import Attempt, _Start, _StartCallback
+from .awaiting import _call_in_thread
 from .deadlocks import _DeadlockWatch
 from .encoding import _decode_arg, _parse_delay, _to_json
 from .errors import Error, Snooze, _describe_with_cause, _Release, _snoozes_kind, log
-from .execution import (
-    _TICK,
-    _UNWIND_TIMEOUT,
-    Attempt,
-    _Call,
-    _call_in_thread,
-    _cap_delay,
-    _classify,
-    _drop_tracebacks,
-    _Outcome,
-    _Start,
-    _StartCallback,
-    _WorkerConfig,
-)
+from .execution import _Call
+from .outcomes import _cap_delay, _classify, _drop_tracebacks, _Outcome
 from .runners import _NewRunner
 from .signals import _StopSignals
 from .steps import _Steps
 from .timer import _TimerState
 from .transport import _LARGE_BODY
 from .values import _Content
+from .worker_config import _TICK, _UNWIND_TIMEOUT, _WorkerConfig
 
 # Under --handlers the worker prints failures, so logging must not print them as its last resort.
 _handler_process_log = log.getChild("handlers")

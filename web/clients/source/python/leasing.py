@@ -9,8 +9,9 @@ import time
 from dataclasses import dataclass
 from typing import Any
 
+from .attempt import Attempt, Handler, _StartCallback
 from .encoding import _decode_arg, _to_json
-from .execution import Attempt, Handler, _Call, _StartCallback
+from .execution import _Call
 
 # Times are in seconds.
 _LEASE_POLL = 2.0  # a worker's long poll, which a stop has to wait for

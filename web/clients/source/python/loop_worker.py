@@ -7,12 +7,13 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from .errors import _snoozes_kind
-from .execution import _MAX_INLINE_OUTPUT, _TICK, _drop_tracebacks, _Outcome, _WorkerConfig
 from .leasing import _Lease
+from .outcomes import _MAX_INLINE_OUTPUT, _drop_tracebacks, _Outcome
 from .runners import _NewRunner
 from .transport import _Transport
 from .values import _Content
 from .worker import _Worker
+from .worker_config import _TICK, _WorkerConfig
 
 if TYPE_CHECKING:
     import asyncio  # slow to import, so each function that needs it imports it

@@ -15,9 +15,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Union
 
+from .attempt import Attempt
+from .awaiting import _Result
 from .errors import log
-from .execution import _UNWIND_TIMEOUT, Attempt, _Call, _Outcome, _Result
+from .execution import _Call
+from .outcomes import _Outcome
 from .values import _Content
+from .worker_config import _UNWIND_TIMEOUT
 
 if TYPE_CHECKING:
     import asyncio  # slow to import, so each function that needs it imports it

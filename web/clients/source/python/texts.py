@@ -10,9 +10,9 @@ from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Any
 
+from .attempt import _MAX_TEXT
 from .encoding import _to_json
 from .errors import Error
-from .execution import _MAX_TEXT
 from .leasing import _Lease
 from .transport import _parse_object, _Request, _Transport
 

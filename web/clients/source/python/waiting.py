@@ -10,9 +10,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Generic, cast
 
+from .awaiting import _Result
 from .encoding import _job_path
 from .errors import Error, JobFailed, Unavailable, log
-from .execution import _Result
 from .models import Job, TextUpdate, _is_due
 from .transport import _RESPONSE_TIMEOUT, _decode_json, _parse_object, _Request, _Transport
 

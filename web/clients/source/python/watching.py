@@ -16,10 +16,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from .awaiting import _Pool, _resolve
+from .awaiting import _Pool, _resolve, _Result
 from .encoding import _to_json
 from .errors import Unavailable
-from .execution import _Result
 from .transport import _WATCH_PATH, _cancellation, _parse_object, _Request, _Transport
 from .waiting import _SLOW_WAIT, _Reader
 

@@ -15,26 +15,15 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any
 
+from .attempt import Attempt, Handler, _Start, _StartCallback
 from .batching import _batch_request, _line_error, _LineQueue
 from .deadlocks import _DeadlockWatch
 from .encoding import _base64, _segment
 from .errors import Error, Unavailable, _snoozes_kind, log
-from .execution import (
-    _MAX_INLINE_OUTPUT,
-    _TICK,
-    _TIMED_OUT,
-    _UNWIND_TIMEOUT,
-    Attempt,
-    Handler,
-    _drop_tracebacks,
-    _failure_report,
-    _Outcome,
-    _Start,
-    _StartCallback,
-    _WorkerConfig,
-)
+from .execution import _TIMED_OUT
 from .failures import _FailureQueue
 from .leasing import _LEASE_POLL, _KindRotation, _Lease, _new_lease, _Report
+from .outcomes import _MAX_INLINE_OUTPUT, _drop_tracebacks, _failure_report, _Outcome
 from .renewals import _Renewals
 from .runners import _NewRunner
 from .signals import _StopSignals
@@ -42,6 +31,7 @@ from .steps import _Steps
 from .texts import _TextSender
 from .transport import _TEMPORARY_STATUSES, _parse_object, _Request, _Transport
 from .values import _Content
+from .worker_config import _TICK, _UNWIND_TIMEOUT, _WorkerConfig
 
 # Times are in seconds.
 _MAX_RENEWAL_INTERVAL = 3.0  # bounds how late a handler learns that its job was cancelled
