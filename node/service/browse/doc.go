@@ -6,6 +6,7 @@
 //	failures.go  groups failed or retrying jobs by error and kind
 //	actions.go   cancels, purges, retries or reschedules many jobs; dryrun.go counts those that would change
 //	             cancelorder.go orders the jobs of a cancel or purge
+//	children.go  spares the children that a parent still needs in a purge by state
 //	details.go   the details of one job; preview.go has the first bytes of inputs
 //	steps.go     a job's latest steps, and the totals of its children
 //	verdict.go   the likely cause of an error
