@@ -71,6 +71,7 @@
  * @property {boolean} [behind_at_least]
  * @property {StepEvent[]} [steps]
  * @property {number} [step_count]
+ * @property {string[]} [final_failures]
  * @property {ChildTotals} [children]
  * @property {number} [cost]
  * @property {string} [stdin]
@@ -96,10 +97,13 @@
 /**
  * The description of a saved step.
  * @typedef {object} StepEvent
+ * @property {string} id
  * @property {string} name
  * @property {string} event
  * @property {string} at
  * @property {number} [bytes]
+ * @property {string} [preview]
+ * @property {boolean} [deleted]
  */
 
 /**
