@@ -66,7 +66,7 @@ function whyEmpty(job) {
 function Streams({ job }) {
   const { stdout, stderr, waiting, problem } = useLogs(job);
   // The Output card covers a completed job's stdout, unless only this card has the bytes.
-  const hasStdout = stdout && (!job.output || job.output_expired && stdout.text), isEmpty = stderr && !(hasStdout && (stdout.text || stdout.note)) && !stderr.text;
+  const hasStdout = stdout && (!job.output || job.output_expired && stdout.text), isEmpty = stderr && !(hasStdout && (stdout.text || stdout.note)) && !stderr.text.trim();
   const worker = (isEmpty || job.state === "failed") && applicationWorker(job); // such a worker uploads only a stack trace
   if (isEmpty && job.output && !worker) return null;
   return html`<${Card} id="logs" title="Logs">${hasStdout && html`<${Stream} name="stdout" stream=${stdout} />`}

@@ -152,9 +152,8 @@ func TestDashboard_findsAndAnswersApprovals(t *testing.T) {
 	for subject, kind := range map[string]string{"Ann": "reply", "Bo": "reply-js", "Cy": "reply-go", "Di": "reply", markup: "reply-js"} {
 		ids[subject] = m.submitJob("client", kind, "name="+url.QueryEscape("to "+subject), subject)
 	}
-	m.submitLines(99, `{"kind":"nap","name":"nap %d"}`)
-	for range 99 {
-		m.suspendNext("nap", `{"answers":["rest"],"timeout":259200,"sleep":true}`, "")
+	for _, kind := range []string{"reply", "reply-js", "reply-go"} {
+		m.submitLines(33, `{"kind":"`+kind+`","name":"nap %d","data":"bmFw"}`)
 	}
 	m.submitLines(1901, `{"kind":"poll","name":"poll %d"}`)
 	late := m.submitJob("client", "reply", "", "late")
