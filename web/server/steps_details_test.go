@@ -144,19 +144,19 @@ func TestChildren_areListedFromAnOffset(t *testing.T) {
 
 func TestLogs_ofAWaitingJobAreThoseOfItsLastAttempt(t *testing.T) {
 	u := startSteps(t)
-	for kind, hasFailed := range map[string]bool{"new": false, "retried": true} {
+	for kind, stderr := range map[string]string{"new": "please review", "retried": "please review", "silent": ""} {
 		job := u.submitJob(kind, "")
-		if hasFailed {
+		if kind != "new" {
 			_, lease, _ := u.lease(kind)
 			u.must("alice", "DELETE", lease+"?reason=boom&final=true", "Traceback")
 			u.must("alice", "POST", "/v1/jobs/"+job+"/retry", "")
 		}
 		_, lease, attempt := u.lease(kind)
 		u.must("alice", "PUT", "/v1/jobs/"+job+"/waits/"+attempt, `{"answers":["approval"]}`, "Content-Type", "application/json")
-		u.must("alice", "DELETE", lease+"?back=true&retry_after=24h", "please review")
+		u.must("alice", "DELETE", lease+"?back=true&retry_after=24h", stderr)
 
 		logs := getAs[api.JobLogs](u, "alice", "/v1/jobs/"+job+"/logs")
-		if string(logs.Stderr.Data) != "please review" || logs.Error != "" {
+		if strings.TrimSpace(string(logs.Stderr.Data)) != stderr || logs.Error != "" {
 			t.Errorf("the %s job has the log %q and the error %q", kind, logs.Stderr.Data, logs.Error)
 		}
 		if next := getAs[api.JobLogs](u, "alice", "/v1/jobs/"+job+"/logs?after="+logs.Cursor); len(next.Stderr.Data) > 0 {

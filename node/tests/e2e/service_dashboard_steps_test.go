@@ -309,9 +309,9 @@ func TestDashboard_findsAndAnswersApprovals(t *testing.T) {
 		m.click("Redo and retry")
 		m.says("#steps tbody tr", "failures marked for a retry", "step ship")
 
-		m.suspendNext("agent", `{"children":{"k":101}}`, "researching")
+		m.suspendNext("agent", `{"children":{"k":101}}`, "")
 		m.says("#job", "waits for 101 children.")
-		m.says("#logs", "researching")
+		m.says("#logs", "The last attempt left none")
 		m.lacks("#job", "Last error", "Waits until", "Run now")
 	})
 
@@ -320,8 +320,9 @@ func TestDashboard_findsAndAnswersApprovals(t *testing.T) {
 		save := m.stepSaver(job)
 		save("json", "step ask legal", `"Is it allowed?"`)
 		save("started", "wait legal", "2000000000")
-		m.suspendNext("twice", `{"answers":["legal","finance"],"timeout":3600}`, "")
+		m.suspendNext("twice", `{"answers":["legal","finance"],"timeout":3600}`, "asking twice")
 		m.open("#/job/" + job)
+		m.says("#logs", "asking twice")
 		m.says("#steps", "Is it allowed?")
 		save("json", "step ask finance", `"Can we pay?"`)
 		save("started", "wait finance", "2000000000")
