@@ -427,7 +427,7 @@ func TestHandlers_followerKnowsTheBlockAndTheLeadersRelease(t *testing.T) {
 func TestHandlers_brokenVersionsCostBoundedLaunches(t *testing.T) {
 	tier.Slow(t)
 	jobstest.SkipIfRace(t)
-	for seed := range uint64(seeds(t, tier.Rounds(20, 60, 300))) {
+	for seed := range uint64(seeds(t, tier.Repeats(20, 300))) {
 		a := newApp(t, seed, nil)
 		rng := a.rng
 		a.cfg.Max = 1 + rng.IntN(6)

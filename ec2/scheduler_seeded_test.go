@@ -39,7 +39,7 @@ var refusals = []ec2test.Fault{
 // Guarantee: ec2.
 func TestScheduler_seeded(t *testing.T) {
 	jobstest.SkipIfRace(t)
-	for seed := range seeds(t, tier.Rounds(30, 100, 1000)) {
+	for seed := range seeds(t, tier.Repeats(30, 1000)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { newBadDay(t, uint64(seed)).run() })
 	}
 }

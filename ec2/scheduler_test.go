@@ -317,7 +317,7 @@ func twoLeaders(t *testing.T, seed uint64, o ec2test.Options, cloud func(*world)
 func TestScheduler_two_leaders(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	peaks, launches := []int{}, 0
-	for seed := range seeds(t, tier.Rounds(30, 60, 300)) {
+	for seed := range seeds(t, tier.Repeats(30, 300)) {
 		lag := 45 * time.Second
 		if seed%3 == 0 {
 			lag = 5 * time.Minute // longer than an instance counts as alive without being listed

@@ -258,7 +258,7 @@ func TestFair_model(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			m := newFairModel(t, seed)
 			m.setFair(m.nodes[0], "mail", true)
-			for range tier.Of(80, 250) {
+			for range tier.Repeats(80, 250) {
 				m.step()
 			}
 			m.drain()

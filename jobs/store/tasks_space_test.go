@@ -116,7 +116,7 @@ func TestSpace_deletedValuesFreeTheirPagesAtBothNodes(t *testing.T) {
 		"headers of failed": {start: spaceFixture.submitWithHeader, end: fail},
 		"shorter stderr":    {start: spaceFixture.submitAndFail, end: fail},
 	} {
-		for _, size := range []int{904, 3000}[:tier.Of(1, 2)] {
+		for _, size := range []int{904, 3000}[:tier.Repeats(1, 2)] {
 			t.Run(fmt.Sprint(name, "/", size), func(t *testing.T) {
 				s := newSpaceFixture(t)
 				s.opt.KeepInputs = c.keepInputs

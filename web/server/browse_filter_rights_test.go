@@ -40,7 +40,7 @@ func TestFilters_revealNothingOfAnotherClient(t *testing.T) {
 	t.Parallel()
 	o := startOwners(t, "own", func(cfg *node.Config) { cfg.Workers = 0 })
 	var requests []filterRequest
-	for chunk := range slices.Chunk(filterRequests(t), tier.Of(7, 1)) {
+	for chunk := range slices.Chunk(filterRequests(t), tier.Repeats(7, 1)) {
 		requests = append(requests, chunk[0])
 	}
 	askAll := func(who string) []string {

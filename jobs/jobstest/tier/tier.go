@@ -1,8 +1,8 @@
 // Package tier defines which tests run when. `go test ./...` is the quick tier, which
-// tests each guarantee once. WORKMANAGER_E2E_LONG=1 adds the long tier, with more
-// seeds and faults. scripts/check sets the variable for the tests that use this
-// package, as listed by scripts/longtests. WORKMANAGER_E2E_LONG=soak, set by
-// `scripts/check --long`, adds more repetitions and variants, and the older releases.
+// tests each guarantee once. WORKMANAGER_E2E_LONG=1 adds the long tier, with real processes
+// and faults. scripts/check sets the variable for the tests that use this package, as listed
+// by scripts/longtests. WORKMANAGER_E2E_LONG=soak, set by `scripts/check --long`, adds more
+// seeds and variants, the most costly tests, and the older releases.
 // WORKMANAGER_E2E_LONG=slow adds only the tests that call [Slow], at the size of the quick tier.
 package tier
 
@@ -57,7 +57,8 @@ func Soak(t testing.TB) {
 	}
 }
 
-// Of returns its first argument in the quick tier and its second in the long tier.
+// Of returns its first argument in the quick tier and its second in the long tier. Prefer [Repeats],
+// unless the larger size is worth its time in every run of scripts/check.
 func Of(quick, long int) int {
 	if IsLong() {
 		return long
@@ -72,13 +73,4 @@ func Repeats(gate, soak int) int {
 		return soak
 	}
 	return gate
-}
-
-// Rounds is like Of for repetitions that are too slow for every run of scripts/check.
-// It returns soak if WORKMANAGER_E2E_LONG is "soak".
-func Rounds(quick, long, soak int) int {
-	if IsSoak() {
-		return soak
-	}
-	return Of(quick, long)
 }

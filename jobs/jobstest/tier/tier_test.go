@@ -21,15 +21,6 @@ func TestRepeats(t *testing.T) {
 	}
 }
 
-func TestRounds(t *testing.T) {
-	for value, want := range map[string]int{"": 1, "slow": 1, "1": 2, "soak": 3} {
-		t.Setenv("WORKMANAGER_E2E_LONG", value)
-		if got := Rounds(1, 2, 3); got != want {
-			t.Errorf("WORKMANAGER_E2E_LONG=%s: Rounds(1, 2, 3) = %d, want %d", value, got, want)
-		}
-	}
-}
-
 // skipRecorder notes a skip instead of ending the test.
 type skipRecorder struct {
 	testing.TB

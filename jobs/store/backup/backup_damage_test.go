@@ -289,7 +289,7 @@ func TestSalvage_flippedBitIsRefusedOrCostsOnlyItsBlob(t *testing.T) {
 					offsets = append(offsets, at)
 				}
 			}
-			for chunk := range slices.Chunk(offsets, tier.Of(5, 1)) {
+			for chunk := range slices.Chunk(offsets, tier.Repeats(5, 1)) {
 				at := chunk[0]
 				var want []string
 				isInBlob := false

@@ -37,7 +37,7 @@ func mountVolume(dir, size string) error {
 
 func TestStream_needsOnlyTheVolumes(t *testing.T) {
 	tier.Slow(t)
-	t.Log(storetest.InNamespace(t, "container", []string{"mount"}, fmt.Sprint(tier.Of(1, 40_000))))
+	t.Log(storetest.InNamespace(t, "container", []string{"mount"}, fmt.Sprint(tier.Repeats(1, 40_000))))
 }
 
 // streamInContainer backs up and restores as a user who can write only to three volumes, whose parent is read-only.

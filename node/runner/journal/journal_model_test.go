@@ -41,7 +41,7 @@ var modelJobs = []string{"a", "b", "c", "d"}
 func TestJournal_matchesModel(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	t.Parallel()
-	for seed := range uint64(tier.Of(2, 12)) {
+	for seed := range uint64(tier.Repeats(2, 12)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &model{T: t, rng: rand.New(rand.NewPCG(seed, 0)), state: t.TempDir(), jobs: map[string]modelJob{}}
 			for range 150 {

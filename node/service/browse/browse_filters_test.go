@@ -474,7 +474,7 @@ func TestFilters_matchModel(t *testing.T) {
 	params := append(slices.Sorted(maps.Keys(new(api.JobFilter).Params())), "error_key")
 	params = slices.DeleteFunc(params, func(name string) bool { return name == "state" })
 	isSoak := tier.IsSoak()
-	sparsity := tier.Of(200, 20)
+	sparsity := tier.Repeats(200, 20)
 	for i, state := range modelStates {
 		t.Run(cmp.Or(state, "any"), func(t *testing.T) {
 			t.Parallel()

@@ -171,7 +171,7 @@ func TestAct_cancelOfLargeGroupStartsNoHeldJob(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	m := newGroupModel(t, 0)
-	m.add(1+tier.Of(2*actionPageSize, 5000), member("acct-7", ""))
+	m.add(1+tier.Repeats(2*actionPageSize, 5000), member("acct-7", ""))
 	m.lease()
 	m.check(api.DoCancel, api.JobFilter{Group: "acct-7"}, false)
 }
@@ -181,7 +181,7 @@ func TestAct_releasesNoTargetOfAnyGroupShape(t *testing.T) {
 	jobstest.SkipIfRace(t)
 	for i, shape := range groupShapes {
 		for k, byID := range []bool{false, true} {
-			if byID && i%2 == 1 && !tier.IsLong() {
+			if byID && i%2 == 1 && !tier.IsSoak() {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s, by ID %t", shape.name, byID), func(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -55,7 +54,7 @@ func TestThrottle_sparesHealthyWorkersOfLongJobs(t *testing.T) { checkLoads(t, m
 // Guarantee: failing-jobs.
 func TestThrottle_generatedLoads(t *testing.T) {
 	tier.Long(t)
-	for seed := range uint64(tier.Repeats(6, 24)) {
+	for seed := range uint64(tier.Repeats(2, 24)) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			t.Parallel()
 			l, want := matrix(seed).generate()
@@ -94,26 +93,18 @@ func (m matrix) generate() (load, programjobstest.Bounds) {
 	return l, programjobstest.Bounds{Wait: 70} // with retries, the probes of the first minute are excused
 }
 
-// quickLoads run in the quick tier.
+// quickLoads run in the quick tier, and the others in the soak.
 var quickLoads = []string{
 	"1min,r0", "restartsOnce,r2", "groups,r2", "badRun,otherBusy", "badRun,twoFree", "30%,15s,r2", "fourFlakes,r2",
 	"outage,atStart,r2", "repairedAt20s,r2", "20bad,urgent,r2", "10%,joins,r2", "replaced,r1", "deploy,r0", "badTask,r0",
 	"firstImport,r0", "badArrivals,otherBusy",
 }
 
-// isInTier reports whether a load runs. The long tier leaves the most costly loads and variants to the soak.
-func isInTier(name string) bool {
-	isCostly := strings.HasPrefix(name, "60min") || strings.HasPrefix(name, "half")
-	isVariant := strings.HasSuffix(name, ",r1")
-	isLong := tier.IsLong() && !isCostly && !isVariant
-	return slices.Contains(quickLoads, name) || isLong || tier.IsSoak()
-}
-
 func checkLoads(t *testing.T, loads func(matrix) []load) {
 	jobstest.SkipIfRace(t)
 	for seed := range uint64(tier.Repeats(1, 3)) {
 		for _, l := range loads(matrix(seed)) {
-			if !isInTier(l.Name) {
+			if !slices.Contains(quickLoads, l.Name) && !tier.IsSoak() {
 				continue
 			}
 			t.Run(fmt.Sprint(l.Name, ",seed", seed), func(t *testing.T) {

@@ -29,7 +29,7 @@ func TestRun_onAPairSurvivesMachineLoss(t *testing.T) {
 	for i := range 4 {
 		workers = append(workers, s.worker(s.nodes()[i/2].host, fmt.Sprint("w", i), s.a))
 	}
-	files := tier.Rounds(200, 200, 500)
+	files := tier.Repeats(200, 500)
 	w := s.newWorkload(files, "")
 	run := s.run(w, "--elsewhere --out out/{} -- ./shout", s.a)
 	s.awaitStatus(s.a, "four workers are in the middle", func(k api.KindStatus) bool { return k.Workers >= 4 && int(k.Completed) >= files*2/5 })

@@ -181,7 +181,7 @@ func trappingJob(code int) string {
 }
 
 func slurmCancel(s *slurmSession) {
-	for n := 1; n <= tier.Rounds(3, 3, 12); n++ { // the order of the signals varies
+	for n := 1; n <= tier.Repeats(3, 12); n++ { // the order of the signals varies
 		code := n / 3 % 2
 		p := s.start("rm -f go; echo 1 | workmanager run --slurm 1 --retries 0 --lines -- " + trappingJob(code))
 		s.root("touch go; scancel " + s.awaitLine(p, "started", n))
@@ -248,7 +248,7 @@ func slurmWallTime(s *slurmSession) {
 
 func slurmOutlast(s *slurmSession) {
 	p := s.start("echo 1 | workmanager run --slurm 1 --slurm-args '-p outlast -t 1' --lines -- " + holdUntilGo)
-	for n := 1; n <= tier.Rounds(3, 3, 0); n++ { // the soak waits for the real limits
+	for n := 1; n <= tier.Repeats(3, 0); n++ { // the soak waits for the real limits
 		s.root("scontrol update EndTime=now+3 JobId=" + s.awaitLine(p, "started", n))
 	}
 	s.awaitLine(p, "started", 3)

@@ -39,7 +39,7 @@ func TestRun_resumesAfterKill(t *testing.T) {
 	t.Parallel()
 	rng := harness.Random(t)
 	const files = 30
-	for kills := tier.Rounds(3, 10, 100); kills > 0; {
+	for kills := tier.Repeats(3, 100); kills > 0; {
 		r := runner{dir: t.TempDir(), state: t.TempDir()}
 		var names []string
 		for i := range files {

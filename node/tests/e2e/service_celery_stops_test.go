@@ -24,7 +24,7 @@ func TestCelery_forkedProcessesSendOverTLS(t *testing.T) {
 	_, _, clients := harness.StartClosedNode(t, "alice")
 	c := clients["alice"]
 	site := newCelerySite(t, "WORKMANAGER_NODE="+c.URLs[0], "WORKMANAGER_TOKEN="+c.Token, "WORKMANAGER_CA="+c.CAFile,
-		"SITE_FORKS="+strconv.Itoa(tier.Rounds(100, 100, 1000)))
+		"SITE_FORKS="+strconv.Itoa(tier.Repeats(100, 1000)))
 	site.unittest("test_stops.Forks")
 }
 

@@ -27,7 +27,7 @@ func TestNode_kill9(t *testing.T) {
 	l := newLedger()
 	f := &follower{seen: map[string]string{}}
 	flags := []string{"--workers", "1", "--checkpoint-interval", "200ms"}
-	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_ROUNDS", tier.Rounds(2, 6, 15)) {
+	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_ROUNDS", tier.Repeats(2, 15)) {
 		n := harness.StartNode(t, dir, nil, flags...)
 		ctx, cancel := context.WithCancel(context.Background())
 		var following sync.WaitGroup

@@ -71,7 +71,7 @@ func TestPair_peerKilled(t *testing.T) {
 	rng := harness.Random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "200ms")
 	b := newPairLedger()
-	for round := range tier.Rounds(0, 2, 4) {
+	for round := range tier.Repeats(1, 4) {
 		victim := p.nodes()[round%2]
 		survivor := victim.other()
 		l := b.paced(survivor, rng, 16, true, 100*time.Millisecond)
@@ -133,7 +133,7 @@ func TestPair_takeOver(t *testing.T) {
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "100ms")
 	const width = 4
 	var first, last []time.Duration
-	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_TAKEOVERS", tier.Of(1, 4)) {
+	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_TAKEOVERS", tier.Repeats(1, 4)) {
 		p.inStep()
 		victim := p.nodes()[round%2]
 		survivor := victim.other()

@@ -236,7 +236,7 @@ func TestProgramJobs_surviveKill9(t *testing.T) {
 	rng := harness.Random(t)
 	dir := t.TempDir()
 	l := &programLedger{acked: map[string]string{}, completed: map[string]bool{}, cancelled: map[string]bool{}, asked: map[string]bool{}}
-	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_ROUNDS", tier.Rounds(2, 12, 40)) {
+	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_ROUNDS", tier.Repeats(4, 40)) {
 		n := harness.StartNode(t, dir, nil, "--workers", "0")
 		l.check(t, n)
 		before := len(l.completed)

@@ -49,7 +49,7 @@ func TestOptions_inAnySpellingAreEqualAloneInABatchAndInTheFake(t *testing.T) {
 	n := startNode(t, func(*node.Config) {})
 	proxyURL, batches := startBatchCounter(t, n.url)
 	options := append(readExamples(t).Options, example{JSON: "key", Value: "order-7"})
-	stride := tier.Of(5, 1)
+	stride := tier.Repeats(5, 1)
 	for _, c := range foreignClients {
 		d := c.start(t, proxyURL)
 		for i, e := range options {

@@ -37,7 +37,7 @@ func TestCopy(t *testing.T) {
 func TestCopy_seeded(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 40)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 40)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, walkCopy); err != nil {
 				t.Error(err)

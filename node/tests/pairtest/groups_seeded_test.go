@@ -20,7 +20,7 @@ import (
 func TestPrograms_groupsSeeded(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 12)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, func(p *virtualPair) {
 				for _, mayPartition := range []bool{false, true} {

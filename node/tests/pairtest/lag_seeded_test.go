@@ -35,7 +35,7 @@ const (
 //
 // Guarantee: leases.
 func TestPrograms_lagSeeded(t *testing.T) {
-	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 40)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 40)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, walkUnderLag); err != nil {
 				t.Error(err)

@@ -20,7 +20,7 @@ const hashWorkers = 8
 // Guarantee: partitions, wrong-values.
 func TestOneQueue_seeded(t *testing.T) {
 	t.Parallel()
-	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 4, 40)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 40)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, func(p *virtualPair) {
 				plan := p.planHashJobs()

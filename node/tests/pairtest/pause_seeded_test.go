@@ -24,7 +24,7 @@ const (
 // Guarantee: hung-nodes.
 func TestPrograms_pauseSeeded(t *testing.T) {
 	t.Parallel()
-	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 40)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 40)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, walkWithPauses); err != nil {
 				t.Error(err)

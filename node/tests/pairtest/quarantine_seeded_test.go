@@ -19,7 +19,7 @@ import (
 func TestQuarantine_seeded(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	for seed := 1; seed <= pairSeeds(tier.Rounds(2, 6, 100)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(2, 100)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, walkWithQuarantine); err != nil {
 				t.Error(err)

@@ -39,7 +39,7 @@ func TestRestarts_seeded(t *testing.T) {
 		{40 * time.Millisecond, 10 * time.Millisecond},
 		{0, 0},
 	}
-	for seed := 1; seed <= pairSeeds(tier.Rounds(2, 4, 80)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(2, 80)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c := conditions[(seed-1)%len(conditions)]
 			err := runVirtualPair(t, seed, func(p *virtualPair) {

@@ -32,7 +32,7 @@ func TestPrograms_idleWorkersSeeded(t *testing.T) {
 }
 
 func runRandomWalks(t *testing.T, hasIdleWorkers bool) {
-	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 12)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(2, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, func(p *virtualPair) {
 				w := randomWalk{virtualPair: p, hasIdleWorkers: hasIdleWorkers}

@@ -271,9 +271,9 @@ func TestSickNode_usersGetTheirOutcomeFromThePeer(t *testing.T) {
 	}
 }
 
-// runOnBothNodes runs a scenario with the arbiter as x, and in the long tier also with the other node.
+// runOnBothNodes runs a scenario with the arbiter as x, and in the soak also with the other node.
 func runOnBothNodes(t *testing.T, scenario func(*virtualPair)) {
-	for seed := 1; seed <= tier.Of(1, 2); seed++ {
+	for seed := 1; seed <= tier.Repeats(1, 2); seed++ {
 		if err := runUnstartedPair(t, seed, scenario); err != nil {
 			t.Error(err)
 		}

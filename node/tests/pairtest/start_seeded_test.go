@@ -34,7 +34,7 @@ const (
 // Guarantee: lost-workers.
 func TestPrograms_startsSeeded(t *testing.T) {
 	t.Parallel()
-	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 3, 40)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(1, 40)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if err := runVirtualPair(t, seed, walkWithStarts); err != nil {
 				t.Error(err)

@@ -21,7 +21,7 @@ func TestStatus_notSafeToStopWhileAnEmptyNodeCatchesUp(t *testing.T) {
 	t.Parallel()
 	runGossipingPair(t, nil, func(t *testing.T, p *virtualPair, a, b *virtualNode) {
 		const batch = 1000
-		many := int64(tier.Of(3, 20) * batch)
+		many := int64(tier.Repeats(3, 20) * batch)
 		for range many / batch {
 			a.enqueueChains(batch, 1<<40, jobs.AckLocal)
 		}

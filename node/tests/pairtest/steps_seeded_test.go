@@ -32,7 +32,7 @@ import (
 func TestSteps_seeded(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	for seed := 1; seed <= pairSeeds(tier.Rounds(1, 2, 12)); seed++ {
+	for seed := 1; seed <= pairSeeds(tier.Repeats(2, 12)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			runStepPair(t, seed, func(p *virtualPair) {
 				for _, mayPartition := range []bool{false, true} {

@@ -13,7 +13,7 @@ import (
 
 // Guarantee: lost-disks, readers.
 func TestSimulatePrograms(t *testing.T) {
-	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Rounds(50, 150, 2000)))
+	s := run(t, Config{Kinds: true}, 1, runs(t, tier.Repeats(50, 2000)))
 	t.Logf("%+v", s)
 }
 
@@ -66,7 +66,7 @@ func TestResults_restoredOutputIsNotSkipped(t *testing.T) {
 // Guarantee: groups.
 func TestSimulateProgramsSQLite(t *testing.T) {
 	tier.Long(t)
-	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Rounds(3, 4, 40)))
+	s := run(t, Config{Kinds: true, SQLite: true, Dir: t.TempDir()}, 1, runs(t, tier.Repeats(3, 40)))
 	if s.Delayed == 0 {
 		t.Error("no job was snoozed or retried later")
 	}

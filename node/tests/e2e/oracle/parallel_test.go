@@ -140,7 +140,7 @@ func describeLines(t *testing.T, program string, step int, isRecording bool) map
 
 func TestParallel_givesTheRecordedResults(t *testing.T) {
 	harness.Need(t, false, "bash")
-	describeLines(t, harness.Binary, tier.Of(8, 1), false)
+	describeLines(t, harness.Binary, tier.Repeats(8, 1), false)
 }
 
 // With -update and WORKMANAGER_E2E_LONG=soak, this test records the results of GNU parallel.

@@ -37,7 +37,7 @@ func TestRun_matchesShellLoop(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "bash")
-	seeds := oracleSeeds(t, tier.Rounds(4, 20, 150))
+	seeds := oracleSeeds(t, tier.Repeats(6, 150))
 	n, keys, clients := harness.StartClosedNode(t, "alice")
 	access := []string{"WORKMANAGER_NODE=https://" + n.Addr, "WORKMANAGER_CA=" + filepath.Join(keys, "ca.crt"), "WORKMANAGER_TOKEN=" + clients["alice"].Token}
 	harness.Launch(t, "worker", slices.Concat([]string{"env"}, access, []string{harness.Binary, "worker", "--programs", "--cores", "4", "--log-level", "warn"})...)

@@ -282,7 +282,7 @@ func TestDeploy_interrupted(t *testing.T) {
 	t.Parallel()
 	d := newDeployer(t, "us-east-1")
 	p := d.place("cut")
-	every := tier.Rounds(5, 5, 1)
+	every := tier.Repeats(5, 1)
 	through := func(script string, args ...string) (cuts []string, r scriptRun) {
 		for range 60 {
 			d.proxy.cutAt(every)
