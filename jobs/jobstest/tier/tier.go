@@ -36,10 +36,10 @@ func Long(t testing.TB) {
 }
 
 // Slow skips a test that costs seconds or depends on real time. Unlike with Long, the test also runs
-// under the race detector and with WORKMANAGER_E2E_LONG=slow, at the size of the quick tier.
+// with WORKMANAGER_E2E_LONG=slow, which `scripts/check --long` sets for the race detector.
 func Slow(t testing.TB) {
 	t.Helper()
-	if !isRace && setting() == "" {
+	if setting() == "" {
 		t.Skip("tier: runs with WORKMANAGER_E2E_LONG=slow, and in the long tier")
 	}
 }

@@ -38,7 +38,7 @@ func TestSetting_selectsTheTiers(t *testing.T) {
 
 	type tiers struct{ slow, long, soak bool }
 	for value, want := range map[string]tiers{
-		"":     {slow: isRace},
+		"":     {},
 		"slow": {slow: true},
 		"1":    {slow: true, long: true},
 		"soak": {slow: true, long: true, soak: true},
