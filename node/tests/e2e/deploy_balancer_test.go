@@ -53,7 +53,7 @@ func startBalancer(t *testing.T, keys, addrA, addrB string) *harness.Node {
 //
 // Guarantee: deployment.
 func TestDeploy_loadBalancer(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "haproxy")
 	keys := filepath.Join(t.TempDir(), "keys")

@@ -220,7 +220,7 @@ func TestFleet_onEC2(t *testing.T) {
 
 // TestFleet_onEC2WithDeletedImage: both nodes warn and take orders, and the fleet launches once the image is back.
 func TestFleet_onEC2WithDeletedImage(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	var isRestored atomic.Bool
 	fake := ec2test.New(ec2test.Options{Fault: func(c ec2test.Call) *ec2test.Fault {
 		if c.Action == "DescribeImages" && !isRestored.Load() {

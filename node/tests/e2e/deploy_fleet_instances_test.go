@@ -130,6 +130,7 @@ func (p *ec2Pair) said(x *harness.Guest, why string) bool {
 // word, one dies, one is taken back. Then both nodes die, and those that are left
 // end by themselves.
 func TestFleet_onEC2ToTheEnd(t *testing.T) {
+	tier.Soak(t)
 	heavy(t)
 	_, endpoint := fakeEC2(t)
 	p := newInstances(t, endpoint, []string{"b", "a"}, func(n int) bool { return n == 1 }, "--spot", "--ami", "ami-1", "--subnets", "subnet-a=zone-1,subnet-b=zone-2", "--worker-sg", "sg-1", "--max-workers", "4")
@@ -254,6 +255,7 @@ func TestFleet_onEC2WithWrongBinary(t *testing.T) {
 
 // TestFleet_onMoto is the plain part of it on moto, which others have made.
 func TestFleet_onMoto(t *testing.T) {
+	tier.Soak(t)
 	heavy(t)
 	harness.Need(t, false, "moto_server")
 	at := jobstest.ReserveAddr(t)

@@ -20,7 +20,7 @@ import (
 // TestDeploy_workerUnit makes an instance's worker exit in each possible way, and checks how the
 // instance's systemd unit reacts.
 func TestDeploy_workerUnit(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "awk", "sed")
 	script, err := os.ReadFile(jobstest.Path("ec2/awscloud/testdata/userdata.sh"))

@@ -39,10 +39,10 @@ workmanager enqueue --node $2 --kind record --group $1 $1.job.* --wait`
 
 // testKubernetesRollout replaces both pods by the manual's commands, under load and with stale and slow DNS.
 func testKubernetesRollout(t *testing.T, im *containerImage) {
+	tier.Soak(t)
 	t.Parallel()
 	k := startKubernetes(t, im)
-	cache := tier.Repeats(9, clusterDNSCache)
-	k.dns.degrade(time.Duration(cache)*time.Second, 600*time.Millisecond)
+	k.dns.degrade(clusterDNSCache*time.Second, 600*time.Millisecond)
 	k.onStop = func(old *container) {
 		k.net.Both(old.host, k.shell.host, netsim.Rule{Cut: true}) // the address of a deleted pod drops packets
 		for name, c := range k.running {
@@ -67,7 +67,7 @@ func testKubernetesRollout(t *testing.T, im *containerImage) {
 		})
 	}
 	k.shell.await("grep -q first ran && grep -q second ran")
-	k.run(manualRollout(t, cache))
+	k.run(manualRollout(t, clusterDNSCache))
 	if k.started != 4 {
 		t.Errorf("%d pods started, want 4", k.started)
 	}
@@ -83,6 +83,7 @@ func testKubernetesRollout(t *testing.T, im *containerImage) {
 
 // testKubernetesDisks replaces, enlarges and restores both disks by the manual's commands.
 func testKubernetesDisks(t *testing.T, im *containerImage) {
+	tier.Soak(t)
 	t.Parallel()
 	k := startKubernetes(t, im)
 	const jobs = 50

@@ -99,7 +99,7 @@ process.stdout.write(await queue.output(await queue.submit("upper", readFileSync
 //
 // Guarantee: deployment.
 func TestDeploy_apiCertificate(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	keys, pairDir, apiDir := filepath.Join(t.TempDir(), "keys"), t.TempDir(), t.TempDir()
 	token := harness.InitKeys(t, keys).Tokens["client"]

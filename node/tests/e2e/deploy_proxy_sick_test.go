@@ -75,7 +75,7 @@ func commandLine(t *testing.T, env ...string) driver {
 //
 // Guarantee: deployment.
 func TestDeploy_clientsOfAProxyGetPastASickNode(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	p := startFrontedPair(t)
 	t.Run("full_disk", p.testSubmitsBesideAFullNode)

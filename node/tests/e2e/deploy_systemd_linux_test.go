@@ -21,7 +21,7 @@ import (
 // moved in node.env, and the backup's unit must follow. systemd then stops two workers and the node, each in the
 // middle of a job.
 func TestDeploy_nodeUnitSandboxesItsWorkers(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, true, "gcc")
 	const want = "RESULT operator /job nobody no-keys\nBACKUP recorded\nWORKER first.second.\nNODE first.second.\n"
@@ -32,7 +32,7 @@ func TestDeploy_nodeUnitSandboxesItsWorkers(t *testing.T) {
 // TestDeploy_instanceUnitLetsHandlersWork runs a stand-in for a handler under real systemd, in the unit
 // that an instance's user data writes.
 func TestDeploy_instanceUnitLetsHandlersWork(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, true, "/usr/bin/python3")
 	bootSystemd(t, "instance.sh", "RESULT workmanager-worker eu-central-1 eu-central-1 E: no such package\n", jobstest.Path("ec2/awscloud/testdata/userdata-handlers.sh"))

@@ -26,7 +26,7 @@ import (
 
 // Guarantee: deployment.
 func TestUpgrade_pairBehindABalancerIsOneQueueForHashJobs(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "haproxy")
 	released := buildCommit(t, lastRelease)

@@ -30,7 +30,7 @@ import (
 const lastRelease = "931c3ad1"
 
 func TestUpgrade_mixedPairWithTheLastReleaseHasEveryFeature(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	released := buildCommit(t, lastRelease)
 	for _, older := range []string{"a", "b"} {

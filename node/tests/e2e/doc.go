@@ -18,8 +18,8 @@
 // Some tests need root, strace or loop devices, and skip with the reason where
 // they are missing. The environment changes what runs:
 //
-//	WORKMANAGER_E2E_LONG=1        add the long tier, which has most of these tests
-//	WORKMANAGER_E2E_LONG=soak     add more rounds of faults, more variants, and older releases
+//	WORKMANAGER_E2E_LONG=1        add the long tier, as scripts/check does
+//	WORKMANAGER_E2E_LONG=soak     add the most costly tests, more rounds of faults and variants, and older releases
 //	WORKMANAGER_E2E_RACE=1        the binary is built with the race detector
 //	WORKMANAGER_E2E_BINARY=/dir/workmanager   test this binary instead of building one
 //	WORKMANAGER_E2E_ROUNDS=15     rounds of the kill -9 loop

@@ -128,7 +128,7 @@ func (s *prometheusServer) awaitFiring(alert string) {
 // TestDocs_alertsFireForProgramJobs sets up Prometheus as the manual says, and causes the
 // situation of each alert in turn. The fleet is in a fake EC2 whose instances never boot.
 func TestDocs_alertsFireForProgramJobs(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "prometheus")
 

@@ -166,7 +166,7 @@ func TestDocs_applicationSurvivesANodeAndADeployment(t *testing.T) {
 //
 // Guarantee: applications.
 func TestDocs_interruptedLongJobProcessesEachRowOnce(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "python3")
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")

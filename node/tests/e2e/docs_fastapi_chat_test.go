@@ -176,7 +176,7 @@ func (r *chatReader) apply(data string) (isLast bool, _ error) {
 
 // Guarantee: applications.
 func TestDocs_fastAPIChatServesManyReadersWithFewThreadsAndOutlastsANode(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	heavy(t)
 	const maxThreads, wordsPerPhase = 50, 20
 	p := newPair(t, "--workers", "0")
@@ -186,7 +186,7 @@ func TestDocs_fastAPIChatServesManyReadersWithFewThreadsAndOutlastsANode(t *test
 	var reading sync.WaitGroup
 	t.Cleanup(reading.Wait)
 	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	readers := make([]chatReader, tier.Repeats(200, 1000))
+	readers := make([]chatReader, 1000)
 	var ended atomic.Int64
 	for i := range readers {
 		r := &readers[i]

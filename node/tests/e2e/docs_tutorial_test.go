@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"workmanager/jobs/jobstest"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/tests/e2e/harness"
 	"workmanager/web/api"
 )
@@ -234,6 +235,7 @@ func TestDocs_tutorialPair(t *testing.T) {
 // TestDocs_tutorialPairScreens compares the screens of the tutorial's pair with the jobs that were submitted and the
 // processes that exist, before and after node a is killed.
 func TestDocs_tutorialPairScreens(t *testing.T) {
+	tier.Soak(t)
 	heavy(t)
 	harness.Need(t, false, "bash", "curl")
 	p := newTutorialPair(t)

@@ -45,7 +45,7 @@ func TestBench_programsMeasuresEveryPart(t *testing.T) {
 }
 
 func TestBench_smallMeasuresEveryPart(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	dir := t.TempDir()
 	p := harness.Launch(t, "bench", harness.Binary, "bench", "small", "--scale", "0.003", "--dir", dir, "-o", "json")
@@ -74,7 +74,7 @@ func TestBench_smallMeasuresEveryPart(t *testing.T) {
 }
 
 func TestBench_interruptEndsAllProcesses(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	dir := t.TempDir()
 	p := harness.Launch(t, "bench", harness.Binary, "bench", "programs", "--scale", "0.02", "--only", "slots", "--only", "wide", "--dir", dir)

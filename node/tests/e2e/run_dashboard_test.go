@@ -21,7 +21,7 @@ import (
 
 // The node moves from the dashboard to a run (Ctrl-Z), back, and to another run (Ctrl-C).
 func TestRun_dashboardShowsRunsAcrossHandovers(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, true, "ps")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}

@@ -12,7 +12,7 @@ import (
 
 // A lost network and a host that hangs look alike until the host is reached again.
 func TestHosts_losses(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	inSSHLabs(t, map[string]func(*testing.T, *sshLab){
 		"lost_network_does_not_count": func(t *testing.T, l *sshLab) {
 			p := l.lap.start("echo 1 | workmanager run --elsewhere --retries 0 --lines --ssh h1 -- " + gatedJob)

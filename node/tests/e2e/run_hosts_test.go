@@ -107,7 +107,7 @@ func TestHosts_start(t *testing.T) {
 }
 
 func TestHosts_terminal(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	inSSHLabs(t, map[string]func(*testing.T, *sshLab){
 		"prompts_come_one_at_a_time": func(t *testing.T, l *sshLab) {
 			screen, typeKeys := l.terminal()
@@ -172,7 +172,7 @@ func TestHosts_terminal(t *testing.T) {
 }
 
 func TestHosts_faults(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	// A host is lost with two jobs, which move without a retry. The host then rejoins and runs them.
 	lose := func(s syscall.Signal, reason string, restore func(*sshMachine)) func(*testing.T, *sshLab) {
 		return func(t *testing.T, l *sshLab) {

@@ -69,7 +69,7 @@ var nightlyLines = []string{
 
 // Needless warnings teach users to ignore the others.
 func TestRun_nightlyLinesDoNotWarn(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, true, "bash", "gzip", "tar")
 	for i, line := range nightlyLines {

@@ -48,7 +48,7 @@ func TestRun_onAPairSurvivesMachineLoss(t *testing.T) {
 // The only disk with a run's jobs is lost, together with the outputs that were waiting for the
 // first job.
 func TestRun_onAPairSurvivesLossOfOnlyCopy(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name, line string
@@ -59,9 +59,6 @@ func TestRun_onAPairSurvivesLossOfOnlyCopy(t *testing.T) {
 		{"here", "--jobs 2 -- ./shout {} .", false}, // a directory is not uploaded
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if !c.replaced {
-				tier.Long(t)
-			}
 			t.Parallel()
 			s := newSite(t)
 			gate := filepath.Join(t.TempDir(), "gate")
@@ -91,7 +88,7 @@ func TestRun_onAPairSurvivesLossOfOnlyCopy(t *testing.T) {
 }
 
 func TestRun_onAPairIgnoresNodeOrder(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	s := newSite(t)
 	w := s.newWorkload(2, "")
@@ -108,7 +105,7 @@ func TestRun_onAPairIgnoresNodeOrder(t *testing.T) {
 // The test kills, freezes and partitions nodes, wipes their disks and kills workers during runs of
 // every form. WORKMANAGER_E2E_FAULTS sets the number of faults.
 func TestRun_onAPairSurvivesRandomFaults(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	s := newSite(t)
 	workers := map[*pairNode]*harness.Process{}
@@ -137,7 +134,7 @@ func TestRun_onAPairSurvivesRandomFaults(t *testing.T) {
 	lines := []string{"--elsewhere -- ./shout", "--out out/{} -- ./shout {}", "--elsewhere --out out/{} -- ./shout", "-- ./shout {} ."}
 	const files = 20
 	works, runs, outputs := make([]*upperWorkload, len(lines)), make([]*harness.Process, len(lines)), 0
-	count := harness.EnvInt(t, "WORKMANAGER_E2E_FAULTS", tier.Repeats(len(faults), 40))
+	count := harness.EnvInt(t, "WORKMANAGER_E2E_FAULTS", 40)
 	for i := range count {
 		for k, line := range lines {
 			if runs[k] != nil {

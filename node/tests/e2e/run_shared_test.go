@@ -23,7 +23,7 @@ import (
 // Two machines start the same run on one node, as cron would. Each job runs once and both machines
 // get every output, even if one machine dies.
 func TestRun_twoMachinesShareOneRun(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	keys := filepath.Join(t.TempDir(), "keys")
 	made := harness.InitKeys(t, keys)
@@ -100,7 +100,7 @@ func TestRun_twoMachinesShareOneRun(t *testing.T) {
 // A run reports jobs that remote workers cannot execute. If the node is down for longer than the
 // client retries, the run waits and resumes.
 func TestRun_remoteWorkersAndNodeOutage(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n, keys, clients := harness.StartClosedNode(t, "alice")
 	r := runner{dir: t.TempDir(), state: t.TempDir()}

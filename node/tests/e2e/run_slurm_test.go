@@ -13,6 +13,9 @@ import (
 	"workmanager/jobs/jobstest/tier"
 )
 
+// basicSlurmCases run in the long tier, and the others in the soak.
+var basicSlurmCases = []string{"sharedDirectoryAndEnvironment", "unsharedDirectoryIsCopied", "scancelMovesJob"}
+
 // TestSlurm_cluster runs the quick cases one after another as ann. Those that wait for Slurm's or
 // our timers run meanwhile as bob, each in its own partition.
 //
@@ -39,7 +42,12 @@ func TestSlurm_cluster(t *testing.T) {
 		{"memoryAndCheckpoints", func(s *slurmSession) { slurmSizes(s); slurmCheckpoint(s) }},
 		{"coresAndGPUs", func(s *slurmSession) { slurmImplied(s); slurmInsideResources(s); slurmNew(s) }},
 	} {
-		waiting.Go(func() { t.Run(c.name, func(t *testing.T) { c.test(lab.session(t, "bob")) }) })
+		waiting.Go(func() {
+			t.Run(c.name, func(t *testing.T) {
+				tier.Soak(t)
+				c.test(lab.session(t, "bob"))
+			})
+		})
 	}
 	for _, c := range []slurmCase{
 		{"sharedDirectoryAndEnvironment", slurmShared},
@@ -56,6 +64,10 @@ func TestSlurm_cluster(t *testing.T) {
 		{"interruptLeavesNothing", slurmInterrupt},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if !slices.Contains(basicSlurmCases, c.name) {
+				tier.Soak(t)
+			}
+
 			s := lab.session(t, "ann")
 			defer s.root("scancel -u ann")
 			c.test(s)
@@ -248,9 +260,6 @@ func slurmWallTime(s *slurmSession) {
 
 func slurmOutlast(s *slurmSession) {
 	p := s.start("echo 1 | workmanager run --slurm 1 --slurm-args '-p outlast -t 1' --lines -- " + holdUntilGo)
-	for n := 1; n <= tier.Repeats(3, 0); n++ { // the soak waits for the real limits
-		s.root("scontrol update EndTime=now+3 JobId=" + s.awaitLine(p, "started", n))
-	}
 	s.awaitLine(p, "started", 3)
 	s.finish(p, 3, "lost 3 times", "raise --time")
 	if ids := s.lines("started"); len(ids) != 3 || len(slices.Compact(ids)) != 3 {

@@ -89,7 +89,7 @@ func TestRun_resumesAfterKill(t *testing.T) {
 // The leases of a killed run with a key expire within seconds, and the same command then takes the
 // jobs immediately.
 func TestRun_leasesOfKilledRunExpire(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	r := runner{dir: t.TempDir(), state: t.TempDir()}
 	line := func() (*exec.Cmd, *bytes.Buffer, *bytes.Buffer) {
@@ -157,7 +157,7 @@ func TestRun_stoppedRunDelaysNoOtherRun(t *testing.T) {
 //
 // Guarantee: run.
 func TestRun_hostsWithLocalLocksRunEachJobOnce(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, true, "unshare", "strace", "hostname")
 	if out, err := exec.Command("unshare", "-u", "strace", "-o", os.DevNull, "true").CombinedOutput(); err != nil {
@@ -181,7 +181,7 @@ func TestRun_hostsWithLocalLocksRunEachJobOnce(t *testing.T) {
 //
 // Guarantee: run.
 func TestParallel_fullStateDirectoryLosesNoOutput(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	canMount(t)
 	ns, state := newNamespace(t), t.TempDir()
@@ -202,7 +202,7 @@ func TestParallel_fullStateDirectoryLosesNoOutput(t *testing.T) {
 }
 
 func TestRun_stopsIfALargeOutputFillsTheStateDirectory(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	canMount(t)
 	ns, state := newNamespace(t), t.TempDir()

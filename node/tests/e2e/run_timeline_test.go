@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/service/timeline"
 	"workmanager/web"
 	"workmanager/web/api"
@@ -24,6 +25,7 @@ import (
 
 // A run with a secret is watched, interrupted and resumed. Its jobs are purged in the end, but the report has them all.
 func TestRun_timelinePageAndReport(t *testing.T) {
+	tier.Soak(t)
 	m := newTeam(t)
 	const markup, secret = `</script><img src=x id=made onerror=console.error(1)>`, "hunter2-hunter2"
 	r := &runner{dir: t.TempDir(), state: t.TempDir()}

@@ -220,7 +220,7 @@ func within(n *harness.Node, what string, f func() error) {
 // TestNode_batch sends batches of every shape, alone and several at once, to nodes
 // with and without workers: each line is answered, in order, and nothing hangs.
 func TestNode_batch(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	times := harness.EnvInt(t, "WORKMANAGER_E2E_BATCHES", 4)
 	for _, workers := range []string{"0", "1"} {

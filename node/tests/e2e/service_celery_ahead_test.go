@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"strconv"
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
@@ -11,16 +10,16 @@ import (
 )
 
 func TestCelery_leasesAheadWithoutHoldingUpTasks(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_ahead.Holding test_ahead.Settings")
 }
 
 func TestCelery_killDuringADrainRepeatsNoTask(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
-	site := newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_KILLS="+strconv.Itoa(tier.Repeats(1, 10)))
+	site := newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_KILLS=10")
 	site.unittest("test_ahead.Kills")
 }

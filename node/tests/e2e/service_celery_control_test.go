@@ -12,14 +12,14 @@ import (
 )
 
 func TestCelery_channelsCarryCommandsAndEvents(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_channels")
 }
 
 func TestCelery_revokesAcrossTokens(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	p := idleClosedPair(t)
 	service := harness.Command(t, "token", "create", "--keys", p.keys, "--role", "client", "--name", "service",
@@ -36,12 +36,8 @@ func TestCelery_revokesAcrossTokens(t *testing.T) {
 }
 
 func TestCelery_workerExecutesCommands(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
-	tests := "test_commands.Prefork test_commands.Gevent test_commands.OwnWorker"
-	if tier.IsSoak() { // in the gate, the comparison with Redis covers a pair
-		tests = "test_commands"
-	}
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
-	newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_BINARY="+harness.Binary).unittest(tests)
+	newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_BINARY="+harness.Binary).unittest("test_commands")
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func TestCelery_fleetGoesFromZeroWorkersToZero(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	site := newCelerySite(t)
 	f := newProcessFleet(t, nil, "--max-workers", "1")

@@ -10,7 +10,7 @@ import (
 )
 
 func TestCelery_blockedWorkerKeepsItsLeasesAndAbandonedTaskFails(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_BINARY="+harness.Binary).unittest("test_leases")

@@ -17,7 +17,7 @@ func TestCelery_jobStateIsTaskOutcome(t *testing.T) {
 }
 
 func TestCelery_waitsForItsResultBackendButNotForALastingError(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_REDIS="+startRedis(t)).unittest("test_backend")

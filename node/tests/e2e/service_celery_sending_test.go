@@ -22,7 +22,7 @@ func TestCelery_sendsTasksAsJobs(t *testing.T) {
 
 // Guarantee: hung-nodes.
 func TestCelery_sendOfOneSecondPassesASilentNode(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	site := newCelerySite(t)
 	_, _, clients := harness.StartClosedNode(t, "web")
@@ -32,7 +32,7 @@ func TestCelery_sendOfOneSecondPassesASilentNode(t *testing.T) {
 }
 
 func TestCelery_sendsGroupsInBatches(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_groups")

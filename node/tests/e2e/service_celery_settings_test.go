@@ -10,7 +10,7 @@ import (
 )
 
 func TestCelery_workerChecksItsSettings(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil)
 	newCelerySite(t, "WORKMANAGER_NODE="+n.URL("")).unittest("test_settings")

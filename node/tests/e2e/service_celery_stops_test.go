@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"strconv"
 	"testing"
 
 	"workmanager/jobs/jobstest/tier"
@@ -19,17 +18,17 @@ func TestCelery_stoppedWorkerFollowsAcksLate(t *testing.T) {
 }
 
 func TestCelery_forkedProcessesSendOverTLS(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	_, _, clients := harness.StartClosedNode(t, "alice")
 	c := clients["alice"]
 	site := newCelerySite(t, "WORKMANAGER_NODE="+c.URLs[0], "WORKMANAGER_TOKEN="+c.Token, "WORKMANAGER_CA="+c.CAFile,
-		"SITE_FORKS="+strconv.Itoa(tier.Repeats(100, 1000)))
+		"SITE_FORKS=1000")
 	site.unittest("test_stops.Forks")
 }
 
 func TestCelery_kindsTimeoutIsAHardLimit(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	newCelerySite(t, "WORKMANAGER_NODE="+n.URL(""), "SITE_BINARY="+harness.Binary).unittest("test_timeouts")

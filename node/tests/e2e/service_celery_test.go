@@ -96,14 +96,13 @@ func startRedis(t *testing.T) string {
 
 // TestCelery_behavesAsOnRedis runs one application on both brokers, and compares its tasks, replies and events.
 func TestCelery_behavesAsOnRedis(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	t.Run("redis", func(t *testing.T) {
 		t.Parallel()
 		compareOnPair(t, celeryPython(t))
 	})
 	t.Run("sqlite", func(t *testing.T) {
-		tier.Soak(t) // the other tests of Celery keep their results in SQLite
 		t.Parallel()
 		compareOnOneNode(t, celeryPython(t))
 	})
@@ -132,10 +131,7 @@ func compareOnOneNode(t *testing.T, python string) {
 // The pair has keys, and each of its nodes is killed and restarted.
 func compareOnPair(t *testing.T, python string) {
 	t.Helper()
-	script := "differential.py --all-pools"
-	if tier.IsSoak() {
-		script += " --long-calls"
-	}
+	const script = "differential.py --all-pools --long-calls"
 	p := newClosedPair(t, "--workers", "0", "--log-level", "info")
 	onRedis := newDifferentialSite(t, python, startRedis(t), "CELERY_RESULT_BACKEND="+startRedis(t)).start("", script)
 	site := newDifferentialSite(t, python, celeryBroker, "CELERY_RESULT_BACKEND="+startRedis(t),

@@ -42,7 +42,7 @@ func TestBench_compareMeasuresOurSide(t *testing.T) {
 }
 
 func TestBench_compareMeasuresCeleryOnOurSide(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	celeryPython(t)
 	dir := t.TempDir()

@@ -366,7 +366,7 @@ const missPauseOnce = `{
 }`
 
 func TestDashboard_stopAllDrainsLateInstances(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	fake := ec2test.New(ec2test.Options{Zones: map[string]string{"subnet-a": "zone-1", "subnet-b": "zone-2"}, Shutdown: time.Second})
 	var isHolding, hasHeld atomic.Bool
 	holding, release := context.WithCancel(t.Context())

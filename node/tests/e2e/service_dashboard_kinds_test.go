@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"workmanager/jobs"
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/tests/e2e/harness"
 	"workmanager/web/api"
 )
@@ -132,6 +133,7 @@ func TestDashboard_setsTheDefaultsOfAKind(t *testing.T) {
 }
 
 func TestDashboard_keepsALimitThatChangedWhileItsFormWasOpen(t *testing.T) {
+	tier.Soak(t)
 	m := newTeam(t)
 	m.call("mara", "POST", "v1/kinds/mail/jobs", "")
 	m.login("operator")

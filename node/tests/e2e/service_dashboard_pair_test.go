@@ -50,6 +50,7 @@ func (m *team) awaitInstances(node *harness.Node, n int, what string, isWanted f
 
 // Node a leads a fleet of processes, and the operator is at node b.
 func TestDashboard_showsThePeersWorkersUntilTheyExit(t *testing.T) {
+	tier.Soak(t)
 	needSandbox(t)
 	p, m := newPairTeam(t, "--fleet", "process", "--fleet-runs", "both", "--max-workers", "1")
 	defer p.b.Stop() // also stops its workers

@@ -301,7 +301,7 @@ func TestDashboard_actsOnWhatItShows(t *testing.T) {
 }
 
 func TestDashboard_actsThroughEitherNode(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	p := newPair(t, "--workers", "0")
 	b := browse(t, p.a.URL("/"))
 

@@ -74,7 +74,7 @@ func TestDisk_fullRepeatsNoProgramOfAWorker(t *testing.T) {
 }
 
 func TestDisk_fullRepeatsNoJobOfAClient(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	forEachLanguage(t, func(t *testing.T, d driver) {
 		n, fillFor := startOnSmallDisk(t)
 		d = d.with("WORKMANAGER_NODE=" + n.URL(""))
@@ -97,7 +97,7 @@ func TestDisk_fullRepeatsNoJobOfAClient(t *testing.T) {
 }
 
 func TestDisk_fullMakesRunWait(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n, fillFor := startOnSmallDisk(t)
 	var inputs strings.Builder

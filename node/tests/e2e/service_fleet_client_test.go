@@ -21,7 +21,7 @@ import (
 // and names none; the operator's names them, and has what was decided. Each is as
 // its status is.
 func TestFleet_pageOfAClient(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	chromium(t)
 	dir := filepath.Join(t.TempDir(), "keys")
 	made := harness.InitKeys(t, dir)

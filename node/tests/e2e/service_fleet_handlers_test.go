@@ -23,8 +23,6 @@ import (
 	"workmanager/web/api"
 )
 
-// These tests mostly wait, so their names do not start with TestFleet, which the gate runs in sequence.
-
 var (
 	applicationsPage = jobstest.Path("web/docs/applications.md")
 	fleetPage        = jobstest.Path("web/docs/fleet-programs.md")
@@ -448,7 +446,7 @@ func TestFleet_handlersServeOnlyTheirClient(t *testing.T) {
 }
 
 func TestFleet_versionThatNeverStartsFailsNoJob(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const broken = "import missing_library\n"
 	f := newProcessFleet(t, nil, "--max-workers", "3")
@@ -487,7 +485,7 @@ func TestFleet_versionThatNeverStartsFailsNoJob(t *testing.T) {
 }
 
 func TestFleet_takesOnlyTheOverflowOfAnOutsideWorker(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	f := newProcessFleet(t, nil, "--max-workers", "1", "--drain-seconds", "30")
 	f.deploy(t, scriptReturning("'done'"))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"workmanager/jobs/jobstest/tier"
 	"workmanager/node/tests/e2e/harness"
 	"workmanager/web/api"
 )
@@ -19,6 +20,7 @@ import (
 // scheduler decides and why, and an operator drains one, stops all and lets them
 // come again, from the page alone.
 func TestFleet_page(t *testing.T) {
+	tier.Soak(t)
 	heavy(t)
 	f := newFleetNode(t, "--max-workers", "2", "--drain-seconds", "2")
 	b := browse(t, f.URL("/#/machines"))

@@ -107,7 +107,7 @@ func TestFleet_programs(t *testing.T) {
 // TestFleet_programsAreBilled: instances come for 150 files and go. How near the forecast is to the
 // bill depends on the load of this machine: TestPrograms_costForecastIsWithinAFifth in ec2 holds it in virtual time.
 func TestFleet_programsAreBilled(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	needSandbox(t)
 	const price = 0.10264
 	p, fake := newEC2Pair(t, nil, "--max-workers", "4", "--prices", fmt.Sprint("c7a.large=", price))
@@ -148,7 +148,7 @@ func TestFleet_programsAreBilled(t *testing.T) {
 // While 300 jobs run, one instance dies, one hangs and one is reclaimed. Every output is correct
 // and no instance remains.
 func TestFleet_programsSurviveInstanceFaults(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	needSandbox(t)
 	p, fake := newEC2Pair(t, nil, "--max-workers", "5", "--max-launches-per-hour", "100")
 	done := p.startUpperRun(300, "0.6")

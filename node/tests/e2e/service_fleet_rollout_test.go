@@ -37,7 +37,7 @@ func (f *handlerFleet) expectRollout(p *harness.Process, code int, stderr, versi
 // The script deploys a good, a broken and a corrected version, at the node that does not lead.
 // Only the first of its launches is within the hourly limit.
 func TestFleet_rolloutScriptDeploysToAnEmptyFleet(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const script = `set -e
 deploy() { workmanager program add app --serves thumbnail,publish --as web --with app --wait -- ./app/start.sh; }
@@ -111,7 +111,7 @@ func TestFleet_rolloutFailsAtOnceWithoutLaunches(t *testing.T) {
 }
 
 func TestUpgrade_rolloutBesideTheLastRelease(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	released := buildCommit(t, lastRelease)
 	for _, older := range []string{"a", "b"} {

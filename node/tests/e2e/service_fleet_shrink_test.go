@@ -19,7 +19,7 @@ import (
 //
 // Guarantee: ec2.
 func TestFleet_shrinksAfterABurstAndLaunchesAsSimulated(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const (
 		slots      = 8 // as deployed by fleet-programs.md

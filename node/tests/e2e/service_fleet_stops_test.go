@@ -188,7 +188,7 @@ func TestFleet_terminateGivesNoGrace(t *testing.T) {
 }
 
 func TestFleet_deploysBesideLongJobsAddNoSlotsAndARollbackServesAtOnce(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	f := newLongJobFleet(t, "1")
 	first := f.startJob()

@@ -90,7 +90,7 @@ func TestClients_pythonStepsDrainAtTheLimit(t *testing.T) {
 
 // Guarantee: overload.
 func TestDjango_stepsDrainAtTheLimit(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	for _, limit := range []struct {
 		flag, value  string
@@ -98,9 +98,6 @@ func TestDjango_stepsDrainAtTheLimit(t *testing.T) {
 	}{{"max-client-jobs", "50", 0}, {"max-content-bytes", "2MiB", 10_000}} {
 		for route, prefix := range workerPrefixes() {
 			t.Run(limit.flag+" "+route, func(t *testing.T) {
-				if route != directly {
-					tier.Soak(t)
-				}
 				t.Parallel()
 				site := newDjangoSiteAt(t, "WORKMANAGER_E2E_DJANGO", nil)
 				manage := "env -C " + shellWord(site.dir) + " DJANGO_SETTINGS_MODULE=steps_settings " + shellWord(site.python) + " -m django "
@@ -114,22 +111,18 @@ func TestDjango_stepsDrainAtTheLimit(t *testing.T) {
 
 // Guarantee: overload.
 func TestCelery_chainsAndRetriesDrainAtTheLimit(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	limits := []struct {
 		flag, value, refusal string
 		paddingBytes         int
-		gatePool             string // the other pools run in the soak
 	}{
-		{flag: "max-client-jobs", value: "50", refusal: "--max-client-jobs", gatePool: "prefork"},
-		{flag: "max-content-bytes", value: "8MiB", refusal: `client "`, paddingBytes: 20_000, gatePool: "solo"},
+		{flag: "max-client-jobs", value: "50", refusal: "--max-client-jobs"},
+		{flag: "max-content-bytes", value: "8MiB", refusal: `client "`, paddingBytes: 20_000},
 	}
 	for _, limit := range limits {
 		for _, pool := range []string{"prefork", "solo", "threads", "gevent"} {
 			t.Run(limit.flag+" "+pool, func(t *testing.T) {
-				if pool != limit.gatePool {
-					tier.Soak(t)
-				}
 				t.Parallel()
 				site := newCelerySite(t, "SITE_POOL="+pool, "SITE_REFUSAL="+limit.refusal, fmt.Sprint("SITE_PADDING=", limit.paddingBytes))
 				site.env = append(site.env, newLimitedPair(t, "--"+limit.flag, limit.value).env...)

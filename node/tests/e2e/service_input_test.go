@@ -265,7 +265,7 @@ func TestNode_tooLarge(t *testing.T) {
 //
 // Guarantee: size-limits.
 func TestNode_slowClients(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "1")
 	const most = 10*time.Second + 10*time.Second // the node's bound for a header, and room for a busy machine

@@ -279,7 +279,7 @@ func TestClients_outlastARestartOfTheOnlyNodeThatServesThem(t *testing.T) {
 
 // Guarantee: credentials.
 func TestCelery_outlastsARestartOfTheOnlyNodeThatServesIt(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	celeryPython(t)
 	forEachRejectingPair(t, func(t *testing.T, p *closedPair, env []string) {
 		site := newCelerySite(t, append(env, "RUNS=runs")...)

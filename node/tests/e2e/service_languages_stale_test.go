@@ -84,7 +84,7 @@ func TestClients_leaveAStaleNode(t *testing.T) {
 }
 
 func TestClients_staleNodeIsNotPreferredAgain(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	for _, d := range currentDrivers(t) {
 		var mu sync.Mutex // guards requests
@@ -126,7 +126,7 @@ func TestClients_staleNodeIsNotPreferredAgain(t *testing.T) {
 
 // Only this client cannot reach b, so a stays stale.
 func TestClients_returnToAStaleNodeFromOneThatDoesNotRespond(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	for _, d := range currentDrivers(t) {
 		var atStale, atBroken atomic.Int64

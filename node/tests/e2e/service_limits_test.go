@@ -28,7 +28,7 @@ const maxIdleConn = 40 << 10
 // TestNode_idleConnections holds very many connections open on which nothing is
 // asked: they cost little, and others are served as if they were not there.
 func TestNode_idleConnections(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	conns := harness.EnvInt(t, "WORKMANAGER_E2E_CONNS", 10_000)
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur < uint64(conns+1000) { // Go has raised it as far as it may
@@ -110,7 +110,7 @@ func TestNode_idleConnections(t *testing.T) {
 //
 // Guarantee: size-limits.
 func TestNode_overload(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const iterations, openJobs, clients = 40_000, 500, 64
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "1", "--max-open-jobs", strconv.Itoa(openJobs))

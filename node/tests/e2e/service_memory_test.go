@@ -57,7 +57,7 @@ func (p *pattern) Read(b []byte) (int, error) {
 // TestNode_largeBodies sends 64 MiB in each form: the value is right, and the node
 // is no larger after it.
 func TestNode_largeBodies(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	const size = 64 << 20

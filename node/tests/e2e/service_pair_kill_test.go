@@ -186,7 +186,7 @@ func TestPair_takeOver(t *testing.T) {
 //
 // Guarantee: hung-nodes.
 func TestPair_paused(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	rng := harness.Random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "100ms")
 	b := newPairLedger()
@@ -265,7 +265,7 @@ func TestPair_paused(t *testing.T) {
 //
 // Guarantee: lost-disks.
 func TestPair_amnesia(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "1")
 	id := p.a.Enqueue("kept", 1)
@@ -380,7 +380,7 @@ func (f *hopper) follow(n *harness.Node, stop func() bool) {
 // TestPair_results follows the results through a kill loop, at a random node each
 // time. The set is complete, and a cursor made in step is known everywhere (I15).
 func TestPair_results(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	rng := harness.Random(t)
 	p := newPair(t, "--workers", "1", "--checkpoint-interval", "200ms")

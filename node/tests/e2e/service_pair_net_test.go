@@ -102,7 +102,11 @@ func TestPair_partition(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if c.name != "full_2s" && c.name != "one_way" {
+				tier.Soak(t)
+			}
 			t.Parallel()
+
 			p := newNetPair(t)
 			before, stall, again := p.under(c.cut, func() { c.set(p) })
 			t.Logf("longest call %v, %v before; both at both nodes %v after the network was whole; %v", stall, before, again, p.book)
@@ -119,7 +123,7 @@ func TestPair_partition(t *testing.T) {
 //
 // Guarantee: partitions.
 func TestPair_badNetwork(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	for _, c := range []struct {
 		name string
 		rule netsim.Rule
@@ -190,7 +194,7 @@ func TestPair_httpCut(t *testing.T) {
 //
 // Guarantee: partitions.
 func TestPair_gossipCut(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprintf("restart_%v", restart), func(t *testing.T) {
 			p := newNetPair(t)
@@ -243,7 +247,7 @@ func TestPair_gossipCut(t *testing.T) {
 
 // TestPair_splitKeys writes the same keys at both nodes while they cannot talk.
 func TestPair_splitKeys(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	p := newNetPair(t)
 	p.net.Both(p.a.host, p.b.host, netsim.Rule{Cut: true})
 	p.a.Local(harness.SyncTimeout)

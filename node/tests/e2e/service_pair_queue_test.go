@@ -116,7 +116,7 @@ func TestPair_keys(t *testing.T) {
 // two meet: its work changes below the worker's hands. What that worker computes
 // is the value of another work, and must not become this one's.
 func TestPair_keysUnderWay(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	p := idlePair(t, "--checkpoint-interval", "100ms")
 	p.a.flags, p.b.flags = []string{"--workers", "0"}, []string{"--workers", "1"}

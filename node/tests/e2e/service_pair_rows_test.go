@@ -40,7 +40,7 @@ func (p *pair) localShare(d time.Duration) float64 {
 // Ended jobs are dropped at both nodes, and are not brought back by a node that was down for
 // longer than the retention.
 func TestPair_retention(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "1", "--retention", "2s")
 	open := p.a.Enqueue("without an end", 1_000_000_000_000)
@@ -116,7 +116,7 @@ func TestPair_retention(t *testing.T) {
 //
 // Guarantee: damaged-databases.
 func TestPair_compare(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	p := newPair(t, "--workers", "1", "--compare-interval", "1s")
 	want := map[string]string{}
@@ -176,7 +176,7 @@ func TestPair_compare(t *testing.T) {
 
 // TestPair_steal shows that an idle node computes jobs that are queued at its peer.
 func TestPair_steal(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	t.Run("entry_node_without_workers", func(t *testing.T) {
 		p := idlePair(t)

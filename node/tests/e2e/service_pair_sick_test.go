@@ -83,7 +83,7 @@ func TestPair_commandsLeaveANodeWhoseDatabaseWasMoved(t *testing.T) {
 //
 // Guarantee: hung-nodes.
 func TestClients_submitLargeInputsBesideANodeThatCannotWriteBlobs(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	for name, begin := range map[string]func(*testing.T, *pairNode) (repair func()){
 		"no directory": func(t *testing.T, n *pairNode) func() {

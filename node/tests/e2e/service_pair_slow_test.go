@@ -16,7 +16,7 @@ import (
 // Node a is this build on a slow disk, and node b the last release. The feed of a restored node is reset, which a slow
 // node can say only in a second hello.
 func TestPair_restoredNodeCatchesUpBesideASlowDisk(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "strace")
 	released := buildCommit(t, lastRelease)

@@ -165,7 +165,7 @@ func TestDashboard_refusedRequestDoesNotInterruptLogout(t *testing.T) {
 // A browser shares six connections per node among its tabs, so a tab that was never visible must
 // not open a stream.
 func TestDashboard_backgroundTabOpensNoStream(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")
 	p := proxy(t, "http://"+n.Addr, nil)
 	b := browse(t, "about:blank", chromedp.IgnoreCertErrors)

@@ -83,7 +83,7 @@ func (c *pulls) drain() {
 // No result is lost when either node is frozen, killed or partitioned during a consuming pull:
 // each result appears in some complete response. WORKMANAGER_E2E_PULLS sets the number of pulls.
 func TestPair_pull(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	rng := harness.Random(t)
 	faults := []string{"frozen", "killed", "answering", "cut", "frozen"}
@@ -93,7 +93,7 @@ func TestPair_pull(t *testing.T) {
 	p.b.up()
 	p.inStep()
 	c := &pulls{pair: p, rng: rng, owed: map[string]bool{}}
-	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_PULLS", tier.Repeats(8, 60)) {
+	for round := range harness.EnvInt(t, "WORKMANAGER_E2E_PULLS", 60) {
 		at := p.nodes()[rng.IntN(2)]
 		c.fill(at.other(), 200+rng.IntN(1000))
 		if rng.IntN(2) == 0 {

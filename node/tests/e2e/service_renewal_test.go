@@ -32,7 +32,7 @@ import (
 //
 // Guarantee: credentials.
 func TestSecurity_renewal(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	p := newClosedPair(t, "--workers", "0")
 	nodes := []*harness.Node{p.a, p.b}
 	ctx, cancel := context.WithCancel(t.Context())

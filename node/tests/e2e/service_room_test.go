@@ -157,10 +157,10 @@ func (p *smallPair) growDatabase(size int) {
 
 // Guarantee: full-disks.
 func TestDisk_outputsAndAnOutageLeaveRoom(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	// Only on a disk of about 1 GiB is the history too large for the node to compact.
-	diskBytes := harness.EnvInt(t, "WORKMANAGER_E2E_DISK_MIB", tier.Repeats(96, 1024)) << 20
+	diskBytes := harness.EnvInt(t, "WORKMANAGER_E2E_DISK_MIB", 1024) << 20
 	flags := []string{"--min-retention", "1s"}
 	p := newSmallPair(t, fmt.Sprint("size=", diskBytes), flags...)
 	sizes := []int{0, 100, 4000, 5000, 20_000, diskBytes / 1000, diskBytes / 100}
@@ -200,7 +200,7 @@ func TestDisk_outputsAndAnOutageLeaveRoom(t *testing.T) {
 
 // Guarantee: full-disks.
 func TestDisk_warningPrecedesRefusalAndItsAdviceWorks(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	restart := func(flags ...string) func(*smallPair) {
 		return func(p *smallPair) {
@@ -237,9 +237,6 @@ func TestDisk_warningPrecedesRefusalAndItsAdviceWorks(t *testing.T) {
 				continue
 			}
 			t.Run(limit+" "+advice, func(t *testing.T) {
-				if advice != "--purge" {
-					tier.Soak(t)
-				}
 				t.Parallel()
 				p := newSmallPair(t, "size=64m,nr_inodes=300")
 				sizes := slices.Repeat([]int{load.size}, load.count)
@@ -267,7 +264,7 @@ func TestDisk_warningPrecedesRefusalAndItsAdviceWorks(t *testing.T) {
 
 // Guarantee: full-disks.
 func TestDisk_bothNodesNameTheDiskThatIsTooSmall(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	for name, fill := range map[string]func(*smallPair){
 		"rows":  func(p *smallPair) { p.growDatabase(20 << 20) },
@@ -296,7 +293,7 @@ func TestDisk_bothNodesNameTheDiskThatIsTooSmall(t *testing.T) {
 }
 
 func TestDisk_otherFilesDoNotHideAStuckPeer(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	p := newSmallPair(t, "size=96m")
 	p.b.Stop()

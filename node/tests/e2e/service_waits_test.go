@@ -125,7 +125,7 @@ func newGoClient(t *testing.T, urls ...string) *client.Client {
 
 // Guarantee: applications.
 func TestClients_thousandsOfWaitsOutlastTheLossOfANode(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	heavy(t)
 	const count = 3000
 	p := newPair(t, "--workers", "0")

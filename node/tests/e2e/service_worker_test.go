@@ -153,7 +153,7 @@ func TestWorker_killed(t *testing.T) {
 
 // Guarantee: lost-workers.
 func TestWorker_frozen(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	p := newPair(t, "--workers", "0")
 	w1 := work(t, "w1", p.nodes())
 	want := p.orders(20, 300_000)
@@ -183,7 +183,7 @@ func TestWorker_frozen(t *testing.T) {
 // A worker that was frozen while nobody took its jobs goes on with them, and
 // what it had reached counts.
 func TestWorker_frozen_alone(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	p := newPair(t, "--workers", "0")
 	w := work(t, "w1", p.nodes())
 	id := p.a.Enqueue("a chain without an end", endless)
@@ -227,7 +227,7 @@ func TestWorker_one_node_killed(t *testing.T) {
 
 // Guarantee: lost-workers.
 func TestWorker_both_nodes_killed(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	p := newPair(t, "--workers", "0")
 	w := work(t, "w1", p.nodes())
 	id := p.a.Enqueue("a chain without an end", endless)
@@ -336,7 +336,7 @@ func TestWorker_spot_notice(t *testing.T) {
 }
 
 func TestWorker_two_of_one_name(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	p := newPair(t, "--workers", "0")
 	w1 := work(t, "twin", p.nodes())
 	work(t, "twin", p.nodes())

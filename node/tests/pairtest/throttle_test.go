@@ -15,8 +15,8 @@ import (
 //
 // Guarantee: failing-jobs.
 func TestThrottle_atAPair(t *testing.T) {
-	tier.Long(t)
-	for seed := range uint64(tier.Repeats(1, 2)) {
+	tier.Soak(t)
+	for seed := range uint64(2) {
 		for _, load := range pairLoads(seed) {
 			t.Run(fmt.Sprint(load.Name, ",seed", seed), func(t *testing.T) {
 				t.Parallel()

@@ -17,7 +17,7 @@ import (
 	"workmanager/web/client"
 )
 
-// Unlike the matrix in node/service/programjobs, this has real workers that wait in long polls, and runs under the race detector.
+// Unlike the matrix in node/service/programjobs, this has real workers that wait in long polls.
 //
 // Guarantee: failing-jobs.
 func TestServe_brokenWorkerIsNamedAndFailsNoJob(t *testing.T) {

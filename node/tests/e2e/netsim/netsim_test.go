@@ -37,7 +37,7 @@ func init() {
 
 // TestNetsim_rules shows of every rule that it does what it says, and no more.
 func TestNetsim_rules(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	begin := time.Now()
 	n, a, b := TwoHosts(t, 42)
@@ -113,7 +113,7 @@ func TestNetsim_rules(t *testing.T) {
 // TestNetsim_seed shows that one seed loses the same packets again, whatever else
 // befalls them, and another seed others.
 func TestNetsim_seed(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	seen := map[string][]int{}
 	for _, tc := range []struct {
@@ -148,7 +148,7 @@ func TestNetsim_seed(t *testing.T) {
 // TestNetsim_cut cuts one way, the other, and both, and heals: what a connection
 // had to say comes through then.
 func TestNetsim_cut(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n, a, b := TwoHosts(t, 1)
 	for _, tc := range []struct {
@@ -202,7 +202,7 @@ func TestNetsim_cut(t *testing.T) {
 // TestNetsim_match cuts HTTP and leaves gossip, UDP and TCP, open, then the other
 // way round. A host always reaches itself.
 func TestNetsim_match(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	n, a, b := TwoHosts(t, 1)
 	serve(t, b, "8080", 10)

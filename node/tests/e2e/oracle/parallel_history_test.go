@@ -11,7 +11,7 @@ import (
 )
 
 func TestParallel_resumeFailedWithoutJobLogUsesTheHistory(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	s := newShellSession(t, harness.Binary)
 	// A job fails while the file bad.VALUE exists. The last line of stdout lists the jobs that have run.
@@ -33,7 +33,7 @@ func TestParallel_resumeFailedWithoutJobLogUsesTheHistory(t *testing.T) {
 }
 
 func TestParallel_envParallelPassesUnexportedState(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const script = `. "$0"; d=$(printf %070000d 0); alias al="echo alias"; env_parallel --env d,al "al \${#d}/{}" ::: a; exit`
 	for _, shell := range []string{"bash", "dash", "zsh"} {

@@ -246,7 +246,7 @@ func (c optionCall) check(t *testing.T, gnu, state string) {
 func pickOne[T any](r *rand.Rand, list []T) T { return list[r.IntN(len(list))] }
 
 func TestParallel_everyOptionGivesTheResultOfGNUParallelOrIsRefused(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	harness.Need(t, false, "bash", "parallel")
 	gnu, _ := exec.LookPath("parallel") // need has found it
 	version, _ := exec.CommandContext(t.Context(), gnu, "--version").Output()
@@ -281,20 +281,13 @@ func TestParallel_everyOptionGivesTheResultOfGNUParallelOrIsRefused(t *testing.T
 		})
 	}
 	t.Run("alone", func(t *testing.T) {
-		r := rand.New(rand.NewPCG(uint64(seed), 0))
-		step := tier.Repeats(10, 1) // GNU parallel takes a quarter of a second to start
-		for i, calls := range slices.Collect(slices.Chunk(alone, len(baseCommands))) {
-			if (i+seed)%step != 0 {
-				continue
-			}
-			for _, j := range r.Perm(len(calls))[:tier.Repeats(1, len(calls))] {
-				start(t, calls[j])
-			}
+		for _, c := range alone {
+			start(t, c)
 		}
 	})
 	t.Run("pairs", func(t *testing.T) { // an unsupported option is refused whatever the other is
 		r := rand.New(rand.NewPCG(uint64(seed), 1))
-		for range tier.Repeats(4, 100) {
+		for range 100 {
 			c := optionCall{base: pickOne(r, baseCommands)}
 			for _, i := range r.Perm(len(supported))[:2] {
 				c = c.with(supported[i], pickOne(r, supported[i].names))

@@ -188,7 +188,7 @@ func TestParallel_resumesAfterACrash(t *testing.T) {
 }
 
 func TestParallel_beyondTheRecordedLines(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	s := newShellSession(t, harness.Binary)
 	for _, tc := range []struct {

@@ -25,10 +25,10 @@ import (
 //
 // Guarantee: run.
 func TestRun_onHostsMatchesShellLoop(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "flock")
-	seeds := oracleSeeds(t, tier.Repeats(4, 40))
+	seeds := oracleSeeds(t, 40)
 	// All hosts share these directories. The first run installs the binary.
 	dirs := []string{"XDG_CACHE_HOME=" + t.TempDir(), "TMPDIR=" + t.TempDir()}
 	env := backendEnv{"copy": dirs, "shared-fs": dirs}

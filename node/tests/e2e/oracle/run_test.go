@@ -46,7 +46,7 @@ func TestRun_matchesShellLoop(t *testing.T) {
 
 // The seeds of the quick tier have none of these histories, and some occur in fewer than one of a thousand.
 func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	run := oracleEvent{kind: "run"}
 	update := oracleEvent{kind: "run", flags: []string{"--update"}}

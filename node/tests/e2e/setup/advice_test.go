@@ -40,7 +40,7 @@ func runCommand(t *testing.T, cmd *exec.Cmd) scriptRun {
 }
 
 func TestDeploy_planSaysWhosePricesTheBudgetCounts(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	for _, row := range []struct {
 		flags string
@@ -102,7 +102,7 @@ func (d *deployer) paste(t *testing.T, command string) scriptRun {
 
 // The operator follows the advice after each failure, with a state folder whose name needs quotes.
 func TestDeploy_printedAdviceWorksWhenPasted(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const pool = "198.51.100.0/24"
 	d := newDeployer(t, "us-east-1")

@@ -137,7 +137,7 @@ func wantNotReady(t *testing.T, r scriptRun, reason string) {
 //
 // Guarantee: deployment.
 func TestDeploy_laterRuns(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	deployer := newDeployer(t, "us-east-1")
 	deployer.mac = newMacTools(t) // without go, so a run that forgets --binaries fails
@@ -319,7 +319,7 @@ func TestDeploy_laterRuns(t *testing.T) {
 }
 
 func TestDeploy_errorFormatOfTheAWSCLIDoesNotMatter(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	d := newDeployer(t, "us-east-1")
 	d.env = append(d.env, "AWS_CLI_ERROR_FORMAT=json")
@@ -330,7 +330,7 @@ func TestDeploy_errorFormatOfTheAWSCLIDoesNotMatter(t *testing.T) {
 }
 
 func TestDeploy_onlyANewDeploymentGetsTheDefaultMinRetention(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "awk", "ssh-keygen")
 	bin := t.TempDir()
@@ -384,7 +384,7 @@ func TestDeploy_onlyANewDeploymentGetsTheDefaultMinRetention(t *testing.T) {
 }
 
 func TestDeploy_planChecksSettings(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "awk", "ssh-keygen")
 	bin := t.TempDir()

@@ -21,7 +21,7 @@ var helpFlag = regexp.MustCompile(`(?m)^  (--[a-z-]+)(?:, (--[a-z-]+))?( [A-Z])?
 
 // TestDeploy_missingValueNeverDropsGuardSilently gives each flag in the scripts' help what an empty variable leaves of its value.
 func TestDeploy_missingValueNeverDropsGuardSilently(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const refused, quiet = "refused", "quiet"
 

@@ -18,7 +18,7 @@ import (
 
 // TestDeploy_handlers turns the flags for handlers on, keeps them, turns them off, and tears down.
 func TestDeploy_handlers(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const hurry = 15
 	d := newDeployer(t, "us-east-1")

@@ -35,12 +35,12 @@ import (
 //
 // Guarantee: deployment.
 func TestDeploy_historiesConverge(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
-	for i := range tier.Repeats(1, len(accountChanges)) {
+	for i := range len(accountChanges) {
 		t.Run(strconv.Itoa(i+1), func(t *testing.T) {
 			t.Parallel()
-			h := newHistory(t, accountChanges[i%len(accountChanges)])
+			h := newHistory(t, accountChanges[i])
 			// Few histories cover little by chance, so each has all events.
 			events := []string{stopInstance, loseOne, loseBoth, operatorActs, operatorActs}
 			h.rand.Shuffle(len(events), func(i, j int) { events[i], events[j] = events[j], events[i] })

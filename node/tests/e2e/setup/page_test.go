@@ -27,7 +27,7 @@ var deployPage = jobstest.Path("web/docs/aws.md")
 //
 // Guarantee: deployment.
 func TestDeploy_page(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "bash", "sed")
 	d := newDeployer(t, "us-east-1")

@@ -23,7 +23,7 @@ func writeSSHKey(t *testing.T, state string) {
 }
 
 func TestDeploy_preflightReportsWhatItFindsAndSavesNothing(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const (
 		dry      = "--dry-run"

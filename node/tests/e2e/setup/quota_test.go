@@ -51,7 +51,7 @@ esac
 `
 
 func TestDeploy_quotaShrinksOnlyTheDefaultsOfANewDeployment(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "awk", "ssh-keygen")
 	bin := t.TempDir()

@@ -154,7 +154,7 @@ func TestDeploy_shortage(t *testing.T) {
 
 // The second run must report its own instance, although EC2 still lists that of the first.
 func TestDeploy_terminatedNodeFailsSetupWithReason(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const noKey, noVolume = "Client.InternalError: Client error on launch", "Client.VolumeLimitExceeded: Volume limit exceeded"
 	d := newDeployer(t, "us-east-1")

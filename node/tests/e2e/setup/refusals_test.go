@@ -16,7 +16,7 @@ import (
 
 // TestDeploy_plans checks the plan that is printed before anything is created, in two regions.
 func TestDeploy_plans(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	for _, row := range []struct{ region, flags string }{
 		{"us-east-1", "--allow-cidr 203.0.113.7/32 --spot"},

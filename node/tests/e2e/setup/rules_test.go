@@ -19,7 +19,7 @@ import (
 var ruleLine = regexp.MustCompile(`^(Keeps|Removes|WARNING rule) |DNS`)
 
 func TestDeploy_planListsRemovedAndForeignRules(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	d := newDeployer(t, "us-east-1")
 	d.mac = newMacTools(t)

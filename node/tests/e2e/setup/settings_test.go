@@ -14,7 +14,7 @@ import (
 )
 
 func TestDeploy_workersAreOmittedUnlessGivenOrSaved(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	// The script prints WORKMANAGER_WORKERS during the worker test and afterwards.
 	const script = `
 		. ./setup/flags.sh; . ./setup/settings.sh; . ./lib.sh

@@ -273,19 +273,17 @@ func TestDeploy_setupAndTeardown(t *testing.T) {
 // TestDeploy_interrupted kills setup.sh after a call that changes something, before
 // it hears the answer, and runs it again, until it gets to its end; then
 // teardown.sh the same way. In between there is one deployment, and at the end
-// none. In the soak each run is killed at its first such call, so that all are gone
-// through; otherwise at its fifth.
+// none. Each run is killed at its first such call, so that all are covered.
 //
 // Guarantee: deployment.
 func TestDeploy_interrupted(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	d := newDeployer(t, "us-east-1")
 	p := d.place("cut")
-	every := tier.Repeats(5, 1)
 	through := func(script string, args ...string) (cuts []string, r scriptRun) {
 		for range 60 {
-			d.proxy.cutAt(every)
+			d.proxy.cutAt(1)
 			r = d.run(t, p, script, args...)
 			if d.proxy.wasCut() == "" {
 				return cuts, r
@@ -316,7 +314,7 @@ func TestDeploy_interrupted(t *testing.T) {
 		"ImportKeyPair", "CreateSecurityGroup", "AuthorizeSecurityGroupIngress", "RevokeSecurityGroupEgress", "CreateRole", "PutRolePolicy", "CreateInstanceProfile", "AddRoleToInstanceProfile",
 		"CreateNetworkInterface", "AllocateAddress", "AssociateAddress", "RunInstances",
 	} {
-		if every == 1 && !slices.Contains(cuts, want) {
+		if !slices.Contains(cuts, want) {
 			t.Errorf("it was never killed after %s", want)
 		}
 	}
@@ -346,7 +344,7 @@ func TestDeploy_interrupted(t *testing.T) {
 		t.Errorf("it was killed %d times", len(cuts))
 	}
 	for _, want := range []string{"TerminateInstances", "DeleteNetworkInterface", "ReleaseAddress", "RevokeSecurityGroupIngress", "DeleteSecurityGroup", "DeleteKeyPair", "DeleteInstanceProfile", "DeleteRole"} {
-		if every == 1 && !slices.Contains(cuts, want) {
+		if !slices.Contains(cuts, want) {
 			t.Errorf("it was never killed after %s", want)
 		}
 	}

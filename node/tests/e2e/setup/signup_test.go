@@ -96,7 +96,7 @@ func TestDeploy_loginIsRenewedOrExplained(t *testing.T) {
 
 // The account allows one region, and the login is in another. No run gets as far as a launch.
 func TestDeploy_newSignUp(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	d := newDeployer(t, "us-east-1")
 	d.account.deniesOtherRegions = true

@@ -52,7 +52,7 @@ func wantPrivate(t *testing.T, state string) {
 // That does not prove the deployment is gone, so its keys and settings must be kept.
 // TestDeploy_setupAndTeardown/elsewhere checks the same with a running deployment.
 func TestDeploy_wrongRegionOrAccountKeepsState(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "awk", "ssh-keygen", "tar")
 	stands, err := filepath.Abs("../testdata/deploy")
@@ -102,7 +102,7 @@ func TestDeploy_wrongRegionOrAccountKeepsState(t *testing.T) {
 // Flags that a node would reject, and a missing directory, are rejected before anything changes.
 // The plan shows other values as they will be applied.
 func TestDeploy_flags(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	harness.Need(t, false, "awk", "ssh-keygen", "tar")
 	home := t.TempDir()

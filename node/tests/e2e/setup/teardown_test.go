@@ -25,7 +25,7 @@ type iamDenial struct {
 }
 
 func TestDeploy_teardownTerminatesInstancesIfIAMIsDenied(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	testIAMDenials(t, []iamDenial{
 		{"GetInstanceProfile,GetRole", "AccessDenied", false},

@@ -31,7 +31,7 @@ func (d *deployer) addNode(t *testing.T, cluster, node, subnet string, gib int) 
 }
 
 func TestDeploy_replacementIsNoSmallerThanItsPeer(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	d := newDeployer(t, "us-east-1")
 	deploy := func(t *testing.T, cluster string, a, b int) place {

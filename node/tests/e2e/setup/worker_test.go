@@ -18,7 +18,7 @@ import (
 // the plan cannot be read, the launches of a node and of the worker are rejected with advice.
 // Then setup resumes, and is not ready before a worker has booted, computed and terminated.
 func TestDeploy_firstWorker(t *testing.T) {
-	tier.Long(t)
+	tier.Soak(t)
 	t.Parallel()
 	const hurry = 15
 	d := newDeployerOnPlan(t, "us-east-1", "FREE")

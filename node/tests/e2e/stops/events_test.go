@@ -3,6 +3,7 @@
 package stops
 
 import (
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -43,6 +44,10 @@ var events = []event{
 	{"new version", newVersionEndsNoJobAndAddsNoSlots},
 }
 
+// frameworkEvents are those that Django and Celery meet in the long tier. Their processes are slow to start, so the
+// other events are left to the soak.
+var frameworkEvents = []string{"stop", "end of the grace", "job fails at each stop"}
+
 // activeCells is a semaphore that bounds the load on the machine.
 var activeCells = make(chan struct{}, 6)
 
@@ -77,6 +82,10 @@ func runCell(t *testing.T, s sort, e event) {
 			t.Log("does not apply: " + reason)
 			return
 		}
+		if s.framework.python != "" && !slices.Contains(frameworkEvents, e.name) {
+			tier.Soak(t)
+		}
+
 		e.run(newCell(t, s))
 	})
 }
