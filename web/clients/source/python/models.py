@@ -51,10 +51,13 @@ class _WaitsFor(TypedDict, total=False):
 class _StepEvent(TypedDict, total=False):
     """The description of a saved step."""
 
+    id: str
     name: str
     event: str
     at: str
     bytes: int
+    preview: str
+    deleted: bool
 
 
 class _ChildTotals(TypedDict):
@@ -132,6 +135,7 @@ class Job(_JobFields, total=False):
     behind_at_least: bool
     steps: list[_StepEvent]
     step_count: int
+    final_failures: list[str]
     children: _ChildTotals
     cost: float
     stdin: str

@@ -52,6 +52,7 @@ class _StepFailures:
 
     def retry(self, failure: StepFailed, error: BaseException, called: Container[str]) -> None:
         """End the attempt if a step whose function has raised error has a try left. called has the attempt's calls."""
+        self.seen.difference_update(_failed_steps(error))  # the handler gets only the outer step's failure
         if isinstance(error, (Permanent, StepFailed)):  # an inner step has had its own tries
             return
 
