@@ -79,7 +79,8 @@ func (w *programWorker) runJob(ctx, leasing context.Context, kind Kind, job *cli
 
 		elapsed := time.Since(start)
 		_, asksForRelease := errors.AsType[*handler.StopError](err)
-		if asksForRelease || w.mayBeCut(ctx, result, err) && w.canary.hasDiedOfStop(leasing) {
+		isCut := !asksForRelease && w.mayBeCut(ctx, result, err) && w.canary.hasDiedOfStop(leasing)
+		if asksForRelease || isCut {
 			err = excuse(job.Lease, err)
 		}
 

@@ -110,7 +110,7 @@ func latestOutcomes(chain []jobs.Step, pattern string) (indexes []int) {
 	return indexes
 }
 
-// isFailure reports whether an outcome is that of a failed step, or of a run with a child that did not complete.
+// isFailure reports whether an outcome is a failed step, or a run with a child that did not complete.
 func (s *Steps) isFailure(ctx context.Context, parent *jobs.Job, outcome *jobs.Step) (bool, error) {
 	if outcome.Type != "children" {
 		return outcome.Type == "failed", nil
