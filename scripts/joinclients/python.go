@@ -15,7 +15,7 @@ var python = language{
 		"models", "errors", "encoding", "rows", "values", "options", "outcomes", "hangs", "transport", "follow_ups", "timer", "signals",
 		"awaiting", "batching", "bulk", "waiting", "watching", "nodes", "chain", "turns", "waits", "step_failures", "steps",
 		"attempt", "execution", "worker_config", "runners", "deadlocks", "leasing", "renewals", "failures", "texts", "worker",
-		"loop_worker", "handler_process", "client", "fake", "__init__",
+		"loop_worker", "handler_process", "client", "fake_jobs", "fake_filters", "fake_nodes", "fake", "__init__",
 	},
 	comment:      "#",
 	separator:    "\n\n",
