@@ -12,7 +12,7 @@ var javaScript = language{
 	modules: []string{
 		"models", "errors", "encoding", "values", "options", "signals", "transport", "plain_waits", "follow_ups", "batching", "bulk",
 		"stopping", "node_steps", "chain", "turns", "step_waits", "steps",
-		"texts", "execution", "leasing", "keeper", "worker", "handler_process", "watching", "waiting", "client",
+		"texts", "execution", "leasing", "renewals", "keeper", "exiting", "worker", "handler_process", "watching", "waiting", "client",
 		"fake_jobs", "fake_filters", "fake_steps", "fake", "index",
 	},
 	comment:     "//",

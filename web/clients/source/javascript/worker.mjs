@@ -1,69 +1,35 @@
 // The worker, which leases jobs, renews their leases and reports their outcomes.
 
 import { Buffer } from "node:buffer";
-import process from "node:process";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { BATCHES_IN_FLIGHT, joinLines, LineQueue, parseReplies } from "./batching.mjs";
 import { now, segment, sleep } from "./encoding.mjs";
 import { isTemporary, isTooLarge, jobLabel, Release, snoozesKind, timeoutError, Unavailable, WorkmanagerError } from "./errors.mjs";
 import { classify, Execution, failureOutcome, MAX_INLINE_OUTPUT, newAttempt, TIMED_OUT } from "./execution.mjs";
+import { abandoned, activeWorkers, exitIfAbandoned, warnUnlessExiting } from "./exiting.mjs";
 import { LeaseKeeper } from "./keeper.mjs";
 import { AHEAD_TIME, Condition, Demand, KindRotation, LEASE_POLL, nextOutcome, reportHeaders } from "./leasing.mjs";
+import { Renewals } from "./renewals.mjs";
 import { Stop } from "./stopping.mjs";
 import { TextSender } from "./texts.mjs";
-import { objectWith, queryString, RESPONSE_TIMEOUT } from "./transport.mjs";
+import { objectWith, queryString } from "./transport.mjs";
 
 /** @import { Host, Outcome, workerConfig } from "./execution.mjs" */
 /** @import { Lease, Report } from "./leasing.mjs" */
-/** @import { RequestOptions, Transport } from "./transport.mjs" */
+/** @import { Transport } from "./transport.mjs" */
 
 const MAX_RENEWAL_INTERVAL = 3; // bounds how late a handler learns that its job was cancelled
 const UNWIND_TIMEOUT = 1; // for cancelled handlers to return, before their jobs are released
 const FINAL_REPORT_TIMEOUT = 15;
 const STUCK_LIMIT = 60; // work() throws when every slot's handler has outlived its timeout by this long
 const CANCELLED_LIMIT = 3600; // the same after a cancel or a lost lease, which a handler that is merely long may ignore
-const EXIT_TIMEOUT = 2; // a process that outlives its signalled workers by this long gets a warning
 const KILL_DELAY = 5; // from the release of a job whose handler ignores a signal's stop to the exit of the process
 const RELEASE_DELAY = `${KILL_DELAY + 1}s`; // of such a job, so that it never runs twice at once
 const MAX_SLOT_WAIT = 4 * AHEAD_TIME; // after which a job that was leased ahead is released
 
-const MAX_RENEWALS = 1000;
 const MAX_OUTPUT_WAIT = 600; // how long an output is sent again to nodes that have no room
 const RESEND_DELAY = 2;
-
-let activeWorkers = 0;
-/** @type {NodeJS.Timeout | undefined} */
-let exitTimer;
-/** @type {Set<Lease>} The jobs that were released after a signal, while their handlers still run. */
-const abandoned = new Set();
-
-/**
- * Warns if the process outlives the last of its workers, which a signal has stopped.
- * @param {(message: string) => void} warn
- */
-function warnUnlessExiting(warn) {
-  clearTimeout(exitTimer);
-  exitTimer = setTimeout(() => {
-    if (activeWorkers > 0) return;
-    warn("a signal stopped work(), but the process is still running; exit when work() returns, or pass signals: false");
-  }, EXIT_TIMEOUT * 1000).unref();
-}
-
-/**
- * Ends the process after a delay, if it then runs an abandoned handler and no worker.
- * @param {number} delay
- * @param {(message: string) => void} warn
- */
-function exitIfAbandoned(delay, warn) {
-  setTimeout(() => {
-    if (activeWorkers > 0 || abandoned.size === 0) return;
-    for (const { job } of abandoned) {
-      warn(`${jobLabel(job)}: exiting, since the handler ignores job.signal; in a server, pass signals: false`);
-    }
-    process.exit();
-  }, Math.max(delay, 0) * 1000).unref();
-}
 
 /** The state of Client.work: a task per running job, and loops that lease, renew and report. */
 export class Worker {
@@ -82,6 +48,7 @@ export class Worker {
   #isServed = false; // a lease request has succeeded
   #demand;
   #texts;
+  #renewals;
   #renewalInterval;
   #keeper;
   /** @type {Lease[]} The jobs that wait for a slot, oldest first. */
@@ -98,7 +65,6 @@ export class Worker {
   #held = new Set();
   /** @type {LineQueue<Report>} */
   #reports = new LineQueue();
-  #renewalsPerRequest = MAX_RENEWALS;
   /** @type {Set<AbortController>} The requests and pauses that closing interrupts. */
   #pending = new Set();
   #mayLease = new Condition();
@@ -116,13 +82,14 @@ export class Worker {
     this.#demand = new Demand(config.concurrency);
     this.#texts = new TextSender(this.#request, transport);
     this.#stop = new Stop(config, () => this.#shouldStop());
+    this.#renewals = new Renewals(this.#request, config.lease);
     this.#renewalInterval = Math.min((config.lease ?? Infinity) / 3, MAX_RENEWAL_INTERVAL);
     this.#keeper = new LeaseKeeper(transport, `/v1/renewals${queryString({ lease: config.lease })}`, this.#renewalInterval);
   }
 
   async run() {
     this.#stop.listen();
-    activeWorkers++;
+    activeWorkers.add(this);
     try {
       this.#watch(this.#renewLoop());
       for (let i = 0; i < BATCHES_IN_FLIGHT; i++) this.#watch(this.#reportLoop());
@@ -133,7 +100,7 @@ export class Worker {
     } finally {
       this.#stop.close();
       this.#keeper.close();
-      activeWorkers--;
+      activeWorkers.delete(this);
       if (this.#stop.signals > 0) {
         warnUnlessExiting(this.#transport.warn);
         exitIfAbandoned(this.#releasedAt + KILL_DELAY - now(), this.#transport.warn);
@@ -646,41 +613,11 @@ export class Worker {
   /** Renews leases in batches, and returns the refused tickets. It empties its argument. */
   async #renewAll(tickets = [...this.#held]) {
     const refused = [];
-    while (tickets.length > 0) {
-      const leases = tickets.splice(0, this.#renewalsPerRequest);
-      try {
-        const renewed = await this.#renewBatch(leases);
-        for (const ticket of renewed.refused ?? []) await this.#renewAlone(ticket);
-        refused.push(...(renewed.refused ?? []));
-      } catch (error) {
-        if (!isTooLarge(error) || leases.length === 1) throw error;
-        this.#renewalsPerRequest = Math.ceil(leases.length / 2);
-        tickets.unshift(...leases);
-      }
+    for await (const ticket of this.#renewals.renewAll(tickets, (held) => this.#running.get(held)?.progress)) {
+      await this.#renewAlone(ticket);
+      refused.push(ticket);
     }
     return refused;
-  }
-
-  /**
-   * Renews leases, with the progress of their jobs.
-   * @param {string[]} leases Tickets.
-   */
-  #renewBatch(leases) {
-    const done = leases.map((ticket) => this.#running.get(ticket)?.progress ?? null);
-    const hasProgress = done.some((fraction) => fraction !== null);
-    return this.#renew("/v1/renewals", hasProgress ? { leases, done } : { leases }, objectWith("refused"));
-  }
-
-  /**
-   * @param {string} path
-   * @param {object} body
-   * @param {RequestOptions["parse"]} parse
-   */
-  #renew(path, body, parse) {
-    const { lease } = this.#config;
-    const timeout = Math.min(lease / 4, RESPONSE_TIMEOUT); // a frozen node must leave time to renew at the other
-    const headers = { "Content-Type": "application/json" };
-    return this.#request("POST", path, { query: { lease }, body: JSON.stringify(body), headers, timeout, retryFor: 0, parse });
   }
 
   /**
@@ -691,7 +628,7 @@ export class Worker {
     const lease = this.#running.get(ticket);
     if (!lease) return;
     try {
-      await this.#renew(`/v1/leases/${ticket}`, { done: lease.progress }, objectWith("id"));
+      await this.#renewals.renewOne(ticket, lease.progress);
     } catch (error) {
       if (!(error instanceof WorkmanagerError)) throw error;
       if (error instanceof Unavailable || ![403, 404, 410].includes(error.status)) {
