@@ -85,6 +85,7 @@
 //	job.go         the type Job; id.go has its ID
 //	state.go       ranks and states, and the changes of a job: complete, fail, cancel, retry, purge
 //	errors.go      the error codes
+//	causes.go      which causes a limited list shows
 //	errorkey.go    which failures have one cause; errorkey_quotes.go finds the quotations in an error
 //	filter.go      tags, and the filters that select jobs
 //	limits.go      the limits on sizes and counts; quota.go shares a table among callers

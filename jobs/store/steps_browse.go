@@ -22,7 +22,7 @@ CROSS JOIN tasks AS t ON t.n = s.n ORDER BY s.id`
 // zero, they end at its predecessor. Its cost does not grow with the chain.
 func (s *Steps) Latest(ctx context.Context, parent, before jobs.ID, limit int) (tail []jobs.Step, _ error) {
 	args := familyArgs(parent, jobs.RoleStep, jobs.RoleStep, limit)
-	if before != (jobs.ID{}) {
+	if family, role := jobs.SplitID(before); family == jobs.FamilyOf(parent) && role == jobs.RoleStep {
 		args[1] = append(before[:], 0) // the range includes that step, which names its branch
 		args[3] = limit + 1
 	}

@@ -11,7 +11,7 @@ import (
 const neededChildrenSQL = `
 SELECT coalesce(sum(children), 0) FROM (
   SELECT substr(j.id, 1, 8) AS family, count(*) AS children FROM m CROSS JOIN jobs AS j ON j.n = m.n
-  WHERE m.keep AND j.rank > 0 /* ended */ AND NOT j.purged AND substr(j.id, 9, 1) = x'83' /* RoleChild */ GROUP BY 1
+  WHERE m.keep AND j.rank <> 0 /* not open */ AND NOT j.purged AND substr(j.id, 9, 1) = x'83' /* RoleChild */ GROUP BY 1
 ) WHERE EXISTS (
   SELECT 1 FROM jobs WHERE id > family AND id < CAST(family || x'83' AS BLOB) AND +rank = 0 /* open */ AND +kind = '` + jobs.StepKind + `'
 )`

@@ -59,7 +59,7 @@ func (j *Leased) Step[T any](ctx context.Context, name string, f func(context.Co
 				return err
 			}
 		}
-		result, err = a.result[T](step)
+		result, err = a.result[T](ctx, step)
 		return err
 	})
 	return result, err
@@ -123,7 +123,7 @@ func (a *stepAttempt) callFunction(ctx context.Context, name string, f func(cont
 }
 
 // result returns a saved step's value, or its failure.
-func (a *stepAttempt) result[T any](step api.Step) (result T, _ error) {
+func (a *stepAttempt) result[T any](ctx context.Context, step api.Step) (result T, _ error) {
 	switch step.Type {
 	case stepFailed:
 		var failure savedFailure
@@ -131,7 +131,7 @@ func (a *stepAttempt) result[T any](step api.Step) (result T, _ error) {
 			return result, a.abort(err)
 		}
 		err := &StepError{Name: bareName(step.Name), Reason: failure.Error}
-		a.addFailure(step.Name, pendingFailure{err: err})
+		a.addFailure(step.Name, pendingFailure{err: err, outer: a.enclosingStep(ctx)})
 		return result, err
 	case stepBytes:
 		value, err := a.chain.value(step)

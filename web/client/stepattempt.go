@@ -173,18 +173,24 @@ func (a *stepAttempt) abort(err error) error {
 	return a.decide(outcomeOf(err))
 }
 
-// decide sets the attempt's outcome, unless it has one, and returns it. A plain stop yields to any other outcome, so that
-// the nodes can count a failure during it.
+// decide sets the attempt's outcome, unless it has one, and returns it. A failure replaces a snooze, so that the nodes
+// count it, and a plain stop yields to any other outcome.
 func (a *stepAttempt) decide(outcome error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if cause := context.Cause(a.chain.attempt); cause != nil {
 		return cause
 	}
-	if a.outcome == nil || a.outcome == errWorkerStopping {
+	replacesSnooze := isFailure(outcome) && !isFailure(a.outcome)
+	if a.outcome == nil || a.outcome == errWorkerStopping || replacesSnooze {
 		a.outcome = outcome
 	}
 	return a.outcome
+}
+
+// isFailure reports whether the nodes count an outcome against a job's retries, or against the failures that stops excuse.
+func isFailure(outcome error) bool {
+	return failureAtStop(outcome) != nil || (outcome != nil && !IsSnooze(outcome))
 }
 
 // call runs f, the work of one Step, Run or WaitFor. If f has left a wait or decided the outcome, call blocks until the

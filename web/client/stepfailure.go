@@ -24,6 +24,7 @@ type savedFailure struct {
 // pendingFailure is a failure that the handler has got, and that its next call makes final.
 type pendingFailure struct {
 	err       error         // a *StepError or a *ChildError
+	outer     string        // the step whose function has got the failure, or ""
 	cancelled *savedFailure // of a cancelled step, which is saved only then; otherwise nil
 }
 
@@ -93,13 +94,13 @@ func (a *stepAttempt) retryOutcome(name string, failure error) error {
 	return Snooze(min(time.Second<<min(2*tries, maxShift), cmp.Or(maxBackoff, jobs.DefaultMaxBackoff)))
 }
 
-// recordCause keeps the error of a step's function for jobError. If that is the failure of an inner step, the handler
-// gets only the outer one, and so only that becomes final.
+// recordCause keeps the error of a step's function for jobError. The step's failure stands for those inside it. If both
+// became final, a redo of neither would repeat them.
 func (a *stepAttempt) recordCause(name string, cause error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.causes[name] = cause
-	delete(a.failures, failedCall(cause))
+	maps.DeleteFunc(a.failures, func(_ string, f pendingFailure) bool { return f.outer == name })
 }
 
 // cancelStep returns the error of a step whose context has ended. It saves nothing yet, since a cancelled pool may have

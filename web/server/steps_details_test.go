@@ -99,7 +99,7 @@ func TestDetails_reachEarlierStepsAndTheirFinalFailures(t *testing.T) {
 	job := u.submitJob("agent", "")
 	links := []link{
 		{"failed", "step ship", "{}"}, {"started", "step ship", "null"},
-		{"failed", "step redone", "{}"}, {"started", "step redone", "null"}, {"retry", "retry", `["step redone"]`}, {"json", "step redone", "1"},
+		{"failed", "step redone", "{}"}, {"started", "step redone", "null"}, {"retry", "retry", `["step redone"]`}, {"json", "step other", "1"},
 		{"children", "run dig", "[]"}, {"started", "run dig", "null"},
 		{"failed", "step not final", "{}"},
 	}

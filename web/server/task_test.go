@@ -130,7 +130,7 @@ func TestTask_batchOfReportsIsAppliedPerLine(t *testing.T) {
 {"lease":%q,"error":"exit 1","final":true,"stderr":"bm8="}
 
 {"lease":%q,"back":true}
-{"lease":%[4]q,"back":true,"error":"both"}
+{"lease":%[4]q,"back":true,"start":true}
 {"lease":%[4]q,"start":true,"output":""}
 {"lease":%[4]q,"start":true,"retry_after":1}
 {"lease":`, jobs[0].Lease, jobs[1].Lease, jobs[2].Lease, jobs[3].Lease))

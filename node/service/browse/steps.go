@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"workmanager/jobs"
+	"workmanager/jobs/blobstore"
 	"workmanager/jobs/rights"
 	"workmanager/node/internal/display"
 	"workmanager/web/api"
@@ -75,18 +76,35 @@ func (b *Browser) StepsBefore(ctx context.Context, v *jobs.View, before jobs.ID)
 // finalFailures returns the names of a job's first calls whose failure is final, and has not been redone since.
 func (b *Browser) finalFailures(ctx context.Context, id jobs.ID) (names []string, _ error) {
 	steps, err := b.Store.Steps.Latest(ctx, id, jobs.ID{}, jobs.MaxSteps)
+	if err != nil {
+		return nil, err
+	}
 
-	last := map[string]jobs.ID{}
+	last := map[string]jobs.ID{} // by name, the last step that concerns it
 	for _, step := range steps {
 		last[step.Name] = step.ID
+		if step.Type != "retry" {
+			continue
+		}
+
+		_, list, err := b.Store.Steps.ValueHead(ctx, step.ID, blobstore.MediumBytes)
+		if err != nil {
+			return nil, err
+		}
+		var voided []string
+		_ = json.Unmarshal(list, &voided) // a list that is cut off or deleted counts as empty
+		for _, name := range voided {
+			last[name] = step.ID
+		}
 	}
+
 	for _, step := range steps {
 		_, name := splitCall(&step)
 		if marksFinal(&step) && last[step.Name] == step.ID && len(names) < maxShownFailures && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
-	return names, err
+	return names, nil
 }
 
 // splitCall returns the word that our clients store before a call's name, and that name. For other clients, call is "".

@@ -315,7 +315,7 @@ func TestDashboard_findsAndAnswersApprovals(t *testing.T) {
 		m.lacks("#job", "Last error", "Waits until", "Run now")
 	})
 
-	m.part(t, "each of several waits shows its own question, even if the page lacks it", func(t *testing.T) {
+	m.part(t, "a wait shows its question unless another wait may own that", func(t *testing.T) {
 		job := m.submitJob("client", "twice", "", "")
 		save := m.stepSaver(job)
 		save("json", "step ask legal", `"Is it allowed?"`)
@@ -324,12 +324,16 @@ func TestDashboard_findsAndAnswersApprovals(t *testing.T) {
 		m.open("#/job/" + job)
 		m.says("#logs", "asking twice")
 		m.says("#steps", "Is it allowed?")
+		m.click("Answer legal…")
+		m.says("dialog[open]", "Is it allowed?")
+		m.click("Go back")
+
 		save("json", "step ask finance", `"Can we pay?"`)
 		save("started", "wait finance", "2000000000")
-
-		for _, tc := range [][2]string{{"finance", "Can we pay?"}, {"legal", "Is it allowed?"}} {
-			m.click("Answer " + tc[0] + "…")
-			m.says("dialog[open]", tc[1])
+		for _, name := range []string{"finance", "legal"} {
+			m.click("Answer " + name + "…")
+			m.says("dialog[open]", "Look for it among the job's steps")
+			m.lacks("dialog[open]", "Is it allowed?", "Can we pay?")
 			m.click("Go back")
 		}
 	})

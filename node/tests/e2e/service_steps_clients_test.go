@@ -20,7 +20,7 @@ import (
 )
 
 // Each client in turn saves the outputs that the others read, and counts the tries of the others.
-func TestSteps_jobChangesItsClientBetweenAttempts(t *testing.T) {
+func TestClients_jobChangesItsClientBetweenAttempts(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	n := harness.StartNode(t, t.TempDir(), nil, "--workers", "0")

@@ -41,7 +41,7 @@ func goParent(ctx context.Context, _ io.Reader, job client.Leased) (io.Reader, e
 	return nil, job.Sleep(ctx, "approval", time.Hour)
 }
 
-func TestPurge_ofAChildIsNamedInItsParentsError(t *testing.T) {
+func TestClients_nameAPurgedChildInItsParentsError(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	harness.Need(t, false, "python3", "node")

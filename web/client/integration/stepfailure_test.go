@@ -410,6 +410,50 @@ func TestStep_failureInsideAStep(t *testing.T) {
 }
 
 // The group inside one step cancels "slow", and the other step then makes a call.
+func TestStep_refundMakesFinalAFailureThatAnotherStepHasPassedOn(t *testing.T) {
+	withSteps(t, func(s *stepTest) {
+		s.serve(func(ctx context.Context, _ string, job client.Leased) (any, error) {
+			shipping := make(chan error, 1)
+			go func() {
+				time.Sleep(time.Second) // until the other step has begun
+				shipping <- errorOf(s.declinedStep(ctx, job, "ship", 1))
+			}()
+
+			_, err := job.Step(ctx, "mail", func(context.Context) (bool, error) { return true, <-shipping })
+			if err != nil {
+				_, _ = s.step(ctx, job, "refund", time.Minute)
+			}
+			return nil, err
+		})
+		id := s.submit()
+		s.result(id)
+		if got := s.redo(id, "mail"); !strings.HasSuffix(got, redoHint("ship")) {
+			s.Errorf("got %s", got)
+		}
+		s.want("", "", "ship refund")
+	})
+}
+
+func TestStep_failureBesideAStepThatSnoozesUsesATry(t *testing.T) {
+	withSteps(t, func(s *stepTest) {
+		got := s.run(func(ctx context.Context, _ string, job client.Leased) (any, error) {
+			go job.Step(ctx, "poll", func(context.Context) (bool, error) { //nolint:errcheck // it ends the attempt
+				time.Sleep(time.Second)
+				if job.Attempt < 4 {
+					return false, client.Snooze(time.Second)
+				}
+				return true, nil
+			})
+			return job.Step(ctx, "pay", func(context.Context) (bool, error) {
+				s.record("pay")
+				time.Sleep(2 * time.Second)
+				return false, errFlaky
+			})
+		})
+		s.want(got, `failed after 4: step "pay": flaky`, "pay pay pay pay")
+	})
+}
+
 func TestStep_passingFailureInsideAStepMakesNothingFinal(t *testing.T) {
 	withSteps(t, func(s *stepTest) {
 		got := s.run(func(ctx context.Context, _ string, job client.Leased) (any, error) {
