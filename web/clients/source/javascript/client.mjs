@@ -306,7 +306,7 @@ export class Client {
    * @template {string} [Hidden=any]
    * @overload
    * @param {Job | string} job
-   * @param {RetryOptions | number} [options] A number is ignored, so that this can be the callback of map.
+   * @param {number | RetryOptions} [options] A number is ignored, so that this can be the callback of map.
    * @returns {Promise<Job>}
    */
   /** @param {any[]} args */

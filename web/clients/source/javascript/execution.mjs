@@ -261,10 +261,10 @@ export class Execution {
 
   /**
    * Like notify, for a failure that may have no exception, such as a rejected output.
-   * @param {{error?: string, final?: boolean}} outcome
+   * @param {{error?: string, final?: boolean, back?: boolean}} outcome
    */
-  notifyOutcome({ error, final }) {
-    if (error !== undefined) this.notify(final ? new Permanent(error) : new Error(error));
+  notifyOutcome({ error, final, back }) {
+    if (error !== undefined && !back) this.notify(final ? new Permanent(error) : new Error(error));
   }
 
   /** Keeps any later failure from onError, because the attempt's result no longer counts. */
