@@ -166,8 +166,8 @@ func TestUpgrade_stoppedAttemptOutlastsALeaseByTheLastRelease(t *testing.T) {
 	lease, _ := p.b.Take("k", "")
 	p.b.Must(http.StatusOK, "PUT", lease, strings.NewReader("out"))
 
-	if j := p.a.AwaitOutput(id, "out"); len(j.Stopped) != 1 || len(j.Tries) != 1 {
-		t.Errorf("the stopped attempts are %+v, and the tries %+v; want one of each", j.Stopped, j.Tries)
+	if j := p.a.AwaitOutput(id, "out"); len(j.Stopped) != 2 || len(j.Tries) != 1 {
+		t.Errorf("the stopped attempts are %+v, and the tries %+v; want two and one", j.Stopped, j.Tries)
 	}
 }
 

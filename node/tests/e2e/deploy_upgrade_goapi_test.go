@@ -31,6 +31,7 @@ func TestUpgrade_goProgramsOfTheLastReleaseCompile(t *testing.T) {
 		"manual/main.go": codeBlock(page, "go"),
 		"worker/main.go": released("web/client/examples/worker/main.go"),
 	}
+	files["examples/stub_test.go"] = "package client_test\n\nimport \"time\"\n\nfunc servePages(string, int, time.Duration) {}\n" // for TestMain
 	for _, name := range []string{"example_test.go", "example_jobs_test.go", "example_serve_test.go", "example_steps_test.go", "main_test.go", "node_test.go"} {
 		files["examples/"+name] = released("web/client/" + name)
 	}

@@ -437,6 +437,7 @@ func TestFleet_handlersServeOnlyTheirClient(t *testing.T) {
 	f.awaitExplanation("has no valid token")
 	f.mustBeUntouched(second)
 
+	f.awaitNoWorkers() // until its next poll, a worker's handlers keep the revoked credential
 	f.createWebToken()
 	credential = f.awaitJob(second)
 	if wrong := f.b.Answers(credential, "GET", "/v1/jobs/"+second, http.StatusOK); wrong != "" {
