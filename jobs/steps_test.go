@@ -125,3 +125,20 @@ func TestCheckChild_needsAKeyWithinTheLimitAndNoGroup(t *testing.T) {
 		}
 	}
 }
+
+func TestIsWaiting_unansweredExcludesSleepsAndRuns(t *testing.T) {
+	for _, tc := range []struct {
+		wait WaitSummary
+		want bool
+	}{
+		{WaitSummary{Answers: []string{"approval"}}, true},
+		{WaitSummary{Answers: []string{"cool off"}, Sleep: true}, false},
+		{WaitSummary{Children: 3}, false},
+		{WaitSummary{Answers: []string{"approval"}, Attempt: 1}, false}, // of another attempt
+	} {
+		task := Task{Phase: Paused, Snoozed: true, LastWait: &tc.wait}
+		if got := task.IsWaiting(WaitUnanswered); got != tc.want || !task.IsWaiting(WaitSnoozed) {
+			t.Errorf("%+v: got %t, want %t for a snoozed job", tc.wait, got, tc.want)
+		}
+	}
+}

@@ -421,6 +421,28 @@ func TestStep_stopsExcuseOnlyAFewOfItsFailures(t *testing.T) {
 	}
 }
 
+func TestStep_thatStopsKeepCuttingUsesNoRetry(t *testing.T) {
+	t.Parallel()
+	for name, loop := range workerLoops {
+		t.Run(name, func(t *testing.T) {
+			withSteps(t, func(s *stepTest) {
+				id := submitToK(s.T, s.c, client.Task{Retries: -1})
+				for range jobs.MaxExcuses + 2 {
+					ctx, stop := context.WithTimeout(s.Context(), time.Minute)
+					loop(ctx, s.c, time.Minute, client.JSONHandler(func(ctx context.Context, _ string, job client.Leased) (any, error) {
+						return s.step(ctx, job, "train", time.Hour)
+					}))
+					stop()
+				}
+
+				if v := jobstest.Must(s.c.Job(s.Context(), id, 0)); v.State() != jobs.StateQueued || len(s.calls) != jobs.MaxExcuses+2 {
+					s.Errorf("the job is %s after the calls %q: %s", v.State(), s.calls, v.Err)
+				}
+			})
+		})
+	}
+}
+
 // roundTripFunc is an http.RoundTripper.
 type roundTripFunc func(*http.Request) (*http.Response, error)
 
