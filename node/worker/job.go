@@ -154,10 +154,15 @@ func (w *programWorker) erasable(key string, value any) slog.Attr {
 // excuse returns the error that releases an attempt, whose outcome a stop signal may have caused. If that outcome is a
 // failure, the release names it.
 func excuse(l *client.Lease, outcome error) error {
-	if !client.IsSnooze(outcome) && !errors.Is(outcome, exec.ErrRelease) {
+	if isFailure(outcome) {
 		l.SetExcused(outcome)
 	}
 	return fmt.Errorf("%w: %w", exec.ErrRelease, errSignalled)
+}
+
+// isFailure reports whether an attempt's outcome would use a retry.
+func isFailure(outcome error) bool {
+	return outcome != nil && !client.IsSnooze(outcome) && !errors.Is(outcome, exec.ErrRelease)
 }
 
 // mayBeCut reports whether a signal to all processes could have caused the outcome of an attempt, which would otherwise

@@ -148,3 +148,16 @@ func TestErasable_isLoggedOnlyByAUsersWorker(t *testing.T) {
 		t.Errorf("a refused report has the error %q", err)
 	}
 }
+
+func TestIsFailure_excludesWhatUsesNoRetry(t *testing.T) {
+	for outcome, want := range map[error]bool{
+		nil:                        false,
+		client.Snooze(time.Minute): false,
+		errWorkerFault:             false,
+		errors.New("CUDA error"):   true,
+	} {
+		if got := isFailure(outcome); got != want {
+			t.Errorf("%v: got %t, want %t", outcome, got, want)
+		}
+	}
+}
