@@ -75,7 +75,7 @@ func TestShortID_everyCommandUsesTheOnlyMatchOrNoJob(t *testing.T) {
 		case strings.HasPrefix(c.ArgsUsage, "ID|NAME"):
 			named[name+" ID"] = other
 		case strings.HasPrefix(c.ArgsUsage, "ID NAME"):
-			named[name+" ID approval"] = ""
+			named[name+" ID approval true"] = ""
 		case strings.HasPrefix(c.ArgsUsage, "ID"):
 			named[name+" ID"] = ""
 		}
