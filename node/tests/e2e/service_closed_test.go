@@ -87,6 +87,17 @@ func (p *closedPair) inStep() {
 	}
 }
 
+// createToken adds a token to p.made.Tokens, and waits until both nodes have reread their tokens.
+func (p *closedPair) createToken(role, name string) {
+	p.t.Helper()
+	token := strings.TrimSpace(harness.Command(p.t, "token", "create", "--keys", p.keys, "--role", role, "--name", name).Out.String())
+	p.made.Tokens[name] = token
+
+	for _, n := range []*harness.Node{p.a, p.b} {
+		harness.Poll(p.t, harness.SyncTimeout, n.Name+" accepts the token of "+name, func() string { return n.Answers(token, "GET", "/v1/status", http.StatusOK) })
+	}
+}
+
 // enqueue submits a job at a node and says what is wrong with the answer, ""
 // if it has that durability.
 func (p *closedPair) enqueue(n *harness.Node, data, durability string) string {

@@ -125,7 +125,7 @@ func TestDashboard_showsThePeersWorkersUntilTheyExit(t *testing.T) {
 
 func TestDashboard_misleadsNeitherClientNorOperator(t *testing.T) {
 	p, m := newPairTeam(t)
-	m.tokens["jonas"] = strings.TrimSpace(harness.Command(t, "token", "create", "--keys", m.keys, "--role", "client", "--name", "jonas").Out.String())
+	p.createToken("client", "jonas")
 	m.login("client")
 
 	// submitAtPeer returns when node b has the job.

@@ -143,9 +143,8 @@ func TestDashboard_findsAndAnswersApprovals(t *testing.T) {
 	const markup = "<img src=x> & co"
 	harness.Need(t, false, "python3", "node")
 	p, m := newPairTeam(t, "--keep-inputs")
-	for name, role := range map[string]string{"jonas": "client", "monitor": "monitor"} {
-		m.tokens[name] = strings.TrimSpace(harness.Command(t, "token", "create", "--keys", m.keys, "--role", role, "--name", name).Out.String())
-	}
+	p.createToken("client", "jonas")
+	p.createToken("monitor", "monitor")
 	m.startApprovalAgents(t, p.a)
 
 	ids := map[string]string{}

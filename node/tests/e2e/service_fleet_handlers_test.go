@@ -49,7 +49,7 @@ func startHandlerFleet(t *testing.T, p *ec2Pair) *handlerFleet {
 	f.nodes = "https://" + f.b.Addr + ",https://" + f.a.Addr
 	harness.OutputIn(t, f.dir, `mkdir app; cp "$1" app`, jobstest.Path("web/clients/workmanager.py"))
 	harness.OutputIn(t, f.dir, pageLine(t, "printf '#!/bin/sh"))
-	f.createWebToken()
+	f.createToken("client", "web")
 	f.awaitReplicated()
 	return f
 }
@@ -102,16 +102,6 @@ func pageLine(t *testing.T, prefix string) string {
 	}
 	t.Fatalf("fleet-programs.md has no line that starts with %q", prefix)
 	return ""
-}
-
-// createWebToken gives the client web a new token, and waits until both nodes accept it.
-func (f *handlerFleet) createWebToken() {
-	f.t.Helper()
-	token := strings.TrimSpace(f.run("operator", harness.Binary, "token", "create", "--keys", f.keys, "--role", "client", "--name", "web"))
-	f.made.Tokens["web"] = token
-	for _, n := range []*harness.Node{f.a, f.b} {
-		harness.Poll(f.t, harness.SyncTimeout, n.Name+" accepts the token", func() string { return n.Answers(token, "GET", "/v1/status", http.StatusOK) })
-	}
 }
 
 // start starts a command in the user's directory, with the token of a role or of web.
@@ -438,7 +428,7 @@ func TestFleet_handlersServeOnlyTheirClient(t *testing.T) {
 	f.mustBeUntouched(second)
 
 	f.awaitNoWorkers() // until its next poll, a worker's handlers keep the revoked credential
-	f.createWebToken()
+	f.createToken("client", "web")
 	credential = f.awaitJob(second)
 	if wrong := f.b.Answers(credential, "GET", "/v1/jobs/"+second, http.StatusOK); wrong != "" {
 		t.Errorf("with the handlers' new credential: %s", wrong)

@@ -21,13 +21,9 @@ func TestNode_clientShare(t *testing.T) {
 	t.Parallel()
 	const share = 2000
 	p := newClosedPair(t, "--workers", "0", "--max-client-jobs", fmt.Sprint(share))
-	token := map[string]string{}
-	for _, name := range []string{"alice", "bob"} {
-		token[name] = strings.TrimSpace(harness.Command(t, "token", "create", "--keys", p.keys, "--role", "client", "--name", name).Out.String())
-		for _, n := range []*harness.Node{p.a, p.b} {
-			harness.Poll(t, harness.UpTimeout, n.Name+" knows "+name, func() string { return n.Answers(token[name], "GET", "/v1/status", 200) })
-		}
-	}
+	p.createToken("client", "alice")
+	p.createToken("client", "bob")
+	token := p.made.Tokens
 	batch := func(n *harness.Node, lines int) (taken, refused []string) {
 		t.Helper()
 		var body strings.Builder
