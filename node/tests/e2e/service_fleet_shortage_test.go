@@ -5,6 +5,7 @@ package e2e
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,8 +20,12 @@ import (
 func TestFleet_reportsARefusalAndReplacesAWorkerWithASpotNotice(t *testing.T) {
 	tier.Long(t)
 	needSandbox(t)
-	p, fake := newEC2Pair(t, nil, "--max-workers", "2", "--spot")
+
+	// The quota comes first, since newClosedPair submits a job, for which a worker may be launched.
+	fake, endpoint := fakeEC2(t)
 	fake.SetVCPUQuotas(0, 0)
+	pair := newClosedPair(t, slices.Concat(ec2Flags, []string{"--max-workers", "2", "--spot"})...)
+	p := &ec2Pair{closedPair: pair, guests: harness.StartGuests(t, endpoint, ec2Hurry, nil)}
 	p.startUpperRun(1, "600")
 
 	// The commands ask node b, which follows.
