@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -185,7 +187,7 @@ func TestDashboard_findsAndAnswersApprovals(t *testing.T) {
 	})
 
 	m.part(t, "each dialog shows its draft", func(t *testing.T) {
-		for subject := range ids {
+		for _, subject := range slices.Sorted(maps.Keys(ids)) {
 			m.open("#/jobs?state=unanswered")
 			m.click("to " + subject)
 			m.says("#job", "The job waits for approval until", "Waits until", "in 3 days")
@@ -195,6 +197,7 @@ func TestDashboard_findsAndAnswersApprovals(t *testing.T) {
 			m.says("dialog[open]", "Saved by the step ask", "Dear "+subject+","+draftEnd)
 		}
 		m.checkPage(t, "the dialog for an answer")
+		m.click("Go back")
 	})
 
 	m.part(t, "neither an invalid answer nor a held Enter is sent", func(t *testing.T) {
