@@ -78,7 +78,8 @@ var deliberateDifferences = []struct{ first, second, reason string }{
 	{"--joblog", "pipepart --pipe-part", "the column Send has the size of the part, which a resume checks"},
 	{"--joblog", "--return --trc --transfer --transferfile", "without hosts, the columns Send and Receive count no files"},
 	{"--bar --eta", "pipe --pipe", "the progress has no total, where GNU parallel refuses"},
-	{"--group", "--line-buffer", "the last option wins, where GNU parallel refuses"},
+	{"--group", "--line-buffer --ungroup", "the last option wins, where GNU parallel refuses"},
+	{"--line-buffer", "--ungroup", "the last option wins, where GNU parallel refuses"},
 	{"--filter", "pipe --pipe", "only a job with a block counts as skipped, where GNU parallel counts idle slots too"},
 	{"--jobs", "--process-slot-var", "the slot of a job depends on timing"},
 }
