@@ -174,6 +174,10 @@ func TestRun_rareHistoriesMatchShellLoop(t *testing.T) {
 			traits: map[string]string{"out": "result", "prints": "no", "result": "named", "skips": "yes"},
 			events: []oracleEvent{run, {kind: "run", fault: "fail"}, {kind: "key"}, update},
 		},
+		"a failed job loses its link, and its target appears": {
+			traits: map[string]string{"input": "link", "list": "lines", "out": "stdout"},
+			events: []oracleEvent{{kind: "run", fault: "fail"}, {kind: "edit out"}, {kind: "delete input"}, update},
+		},
 		"an input is replaced while its program skips": {
 			traits: map[string]string{"result": "file", "return": "yes", "skips": "yes"},
 			events: []oracleEvent{run, {kind: "run", fault: "replace"}, update},

@@ -177,10 +177,17 @@ func (m *oracleModel) isUpToDate(name string) bool {
 	last := m.tries[m.loop.abs(name)]
 	isSameJob := last.attempt != nil && last.attempt.cell == m.cell(name)
 	hasFailed := isSameJob && last.attempt.hasFailed && maps.Equal(last.times, m.statResults(name))
-	if m.is("backend", "worker") { // only the job's own run knows of a failure there
+	if m.is("backend", "worker") || m.hasLostLink(name, last.attempt) { // only the job's own run knows of such a failure
 		hasFailed = m.lastAttempt(name).hasFailed
 	}
 	return isUpToDate && !hasFailed
+}
+
+// hasLostLink reports whether a job's input is a link that was deleted after an attempt, which may be nil. A link counts
+// by its target, so the record of that attempt is then for another line.
+func (m *oracleModel) hasLostLink(name string, a *oracleAttempt) bool {
+	input := m.path("input", name)
+	return m.is("input", "link") && a != nil && a.before[input].exists() && !m.loop.file(input).exists()
 }
 
 // mayBeInput reports whether the command names a file that only a wildcard declares as a result, and no record shows that the
